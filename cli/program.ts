@@ -91,6 +91,7 @@ const groups: Record<string, Loaders> = {
     node: commandGroupLoader('node', 'probe, repair and manage one node', 'probe net/node-0', {
       probe: async () => (await import('./node/probe.ts')).probeCommand(),
       token: async () => (await import('./node/token.ts')).tokenCommand(),
+      party: async () => (await import('./node/party.ts')).partyCommand(),
       repair: async () => (await import('./node/repair.ts')).repairCommand(),
       replay: async () => (await import('./node/replay.ts')).replayCommand(),
       'convert-log': async () => (await import('./node/convert-log.ts')).convertLogCommand(),

@@ -13,17 +13,23 @@ import { describeNamedVersion } from '../../protocol/chain/app.ts';
 import { type Genesis, parameterDefaults, parameterNames } from '../../protocol/chain/genesis.ts';
 import { isDriver } from '../shared/drivers.ts';
 import { formatTable } from '../shared/output.ts';
+import type { PartyFile } from '../shared/party-files.ts';
+import { describeIssuerOwner, matchIssuers } from '../shared/party-record.ts';
 import { settingWarnings } from '../shared/setting-warnings.ts';
 
 const WORDS_PER_LINE = 4;
 
-/** Returns lines that show every field of the document. */
-export function describeGenesis(genesis: Genesis, now: number): string[] {
+/** Returns lines that show every field of the document, and the party of each issuer. */
+export function describeGenesis(genesis: Genesis, now: number, partyFiles: readonly PartyFile[] = []): string[] {
   const { name, createdAt, chainId, initial, recoveries: _, ...restOfGenesis } = genesis;
   const { protocol, members, parameters, policy, issuers = [], app, ...rest } = initial;
   const { n, f, quorum } = quorumsOf(initial);
   const operators = members.filter(({ operatorKey }) => operatorKey !== undefined).length;
   const signatures = typeof policy.signatures === 'number' ? policy.signatures : quorum;
+
+  const matches = matchIssuers([initial], partyFiles);
+  const owners = matches.flatMap(({ parties }) => parties);
+  const repeatedOwners = new Set(owners.filter((owner, index) => owners.indexOf(owner) < index));
 
   const warnings = [
     !isByzantine(protocol) && `with ${protocol}, one member that lies can fork the chain`,
@@ -32,6 +38,7 @@ export function describeGenesis(genesis: Genesis, now: number): string[] {
     operators < n && 'some members have no operator key',
     createdAt > now + parameters.timeDriftMsMax &&
       'the document is dated in the future, and no block can have an earlier time',
+    ...[...repeatedOwners].map((owner) => `${owner} has signed several party files, and so has several issuers`),
     ...settingWarnings(initial),
   ].filter((warning) => warning !== false);
 
@@ -50,7 +57,7 @@ export function describeGenesis(genesis: Genesis, now: number): string[] {
     issuers.length === 0
       ? 'no issuers: anybody may write'
       : 'issuers, each of which can admit anybody, and revoke only its own grants:',
-    ...issuers.map((issuer) => `  ${toHex(issuer)}`),
+    ...matches.map((match) => `  ${match.issuer}  ${describeIssuerOwner(match)}`),
     ...(app === undefined
       ? []
       : [

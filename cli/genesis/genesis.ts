@@ -4,16 +4,17 @@
 // `synod init` (init.ts) makes all keys on one machine, so its user could sign for every member. Here no secret leaves
 // its owner:
 //   1. Each party runs `keys generate --party` (keys.ts) on its host, which writes a file with its name, address and
-//      public keys (party-files.ts). The operator runs `genesis sign` on its own machine, and sends that file out.
-//   2. Anybody runs `genesis assemble` on these files, and sends the genesis document to all parties.
+//      public keys (party-files.ts). On its own machine, the party signs that file with `genesis sign`.
+//   2. Anybody runs `genesis assemble` on these files, and sends the document and the signed files to all parties.
 //   3. Each party runs `genesis show`, reviews the document, and compares its chain id with every other party.
-//   4. Each party runs `genesis accept`, which writes the document and a config into the party's directory.
+//   4. Each party runs `genesis accept`, which writes all of that and a config into the party's directory.
 //
 // A node that comes later runs `genesis join` instead of all four steps. The chain exists by then, so one command can
 // write the key, its sign-state and the config. Either way, deploy/enable.sh then starts the node.
 //
 // Nobody needs to trust the assembler:
 //   - `show` and `accept` fail unless the document has the party's own name, keys and address unchanged (FND-2).
+//   - `show` names an issuer's party only from a file that has this document's keys (FND-10, party-record.ts).
 //   - The chain id is the hash of the whole document. Parties with the same id have the same members and parameters.
 //   - `accept` takes the id that was compared, so the file cannot be swapped between the two steps.
 //   - `accept` refuses once the key has started on a chain, and writes the config last. An interrupted call leaves
@@ -24,7 +25,7 @@
 //     nothing. A first start could not tell a new directory from a wiped one. The chain id depends on the key, so the
 //     file begins with a chain id of zeros (FND-4).
 //   - The parties' signatures stay out of the document. They cannot show who a party is, because a dishonest assembler
-//     can sign a false party with new keys.
+//     can sign a false party with new keys. Once the members are confirmed, they do show whose issuer is whose.
 //   - `show` writes nothing, so it is safe on any file. `accept` must refuse a document that lacks the party, so `join`
 //     is another command and no option.
 //   - A step that needs a person is a command, and all other steps are enable.sh. That is a shell script, so that an
@@ -42,7 +43,7 @@
 // Example: the assembler replaces the key of south with a key of its own. If south gets that document, `show` fails
 // there. If south gets the correct document and the others get the false one, their chain ids differ in step 3.
 
-import { existsSync, mkdirSync, rmSync } from 'node:fs';
+import { existsSync, mkdirSync, rmSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { Command, Option } from 'commander';
 import { z } from 'zod';
@@ -63,7 +64,7 @@ import { openSignState } from '../../keys/guard/sign-state-file.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import type { Party } from '../../keys/party.ts';
 import { isAuxiliaryIn, membersMin } from '../../protocol/base/modes.ts';
-import type { Genesis } from '../../protocol/chain/genesis.ts';
+import { type Genesis, ISSUERS_MAX } from '../../protocol/chain/genesis.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
 import { fillFolderAtomically } from '../../storage/files.ts';
 import {
@@ -96,15 +97,36 @@ import {
   SCHEMA_FILE,
 } from '../shared/network-files.ts';
 import {
-  issuerOption,
+  collectValues,
   type OptionsOf,
   paramOption,
   parseHostAndPort,
   passphraseFileOption,
   protocolOption,
 } from '../shared/options.ts';
-import { commandLine, writeLine } from '../shared/output.ts';
+import { commandLine, printNotice, writeLine } from '../shared/output.ts';
 import { PUBLIC, planOutput, updateFile } from '../shared/output-files.ts';
+import {
+  checkNameAndAddress,
+  describeSigningStep,
+  encodeNewPartyFile,
+  findUnsignedRole,
+  PARTY_FILE,
+  type PartyFile,
+  readPartyFile,
+  requireOwnPartyUnchanged,
+  signPartyFile,
+  signStatePathIn,
+} from '../shared/party-files.ts';
+import {
+  encodePartyRecord,
+  keepPartyFiles,
+  matchIssuers,
+  membershipOf,
+  namesIssuer,
+  partyRecordPathOf,
+  readKeptPartyFiles,
+} from '../shared/party-record.ts';
 import { readNewKeyPassphrase } from '../shared/passphrase.ts';
 import { integerParser, parseHash } from '../shared/values.ts';
 import {
@@ -117,13 +139,6 @@ import {
 import { describeGenesis } from './describe-genesis.ts';
 import { parseParameters } from './init.ts';
 import { openOption, requireIssuerOrOpen, requireOpenToExpose } from './open-option.ts';
-import {
-  checkNameAndAddress,
-  readParty,
-  requireOwnPartyUnchanged,
-  signPartyFile,
-  signStatePathIn,
-} from './party-files.ts';
 
 /** The application listens here under deploy/synod-app.service, and in the Helm chart. */
 const APP_SOCKET = '/run/synod-app/app.sock';
@@ -142,32 +157,20 @@ export function genesisCommand() {
 docs/how-to/found-a-network.md has all steps.
 
 Examples:
-  $ synod genesis assemble north.json south.json east.json west.json --name harbour --out genesis.json \\
-      --issuer ISSUER-PUBLIC-KEY
+  $ synod genesis assemble north.json south.json east.json west.json --name harbour --out genesis.json
   $ synod genesis show genesis.json --party north
   $ synod genesis accept genesis.json --party north --chain CHAIN_ID`,
     );
 
-  genesis
-    .command('sign')
-    .summary("sign your party's public file with your operator key")
-    .description('Sign your party.json with your operator key. Run this on a machine that runs no node.')
-    .argument('<file>', 'a copy of party.json; the signature is added to this file')
-    .requiredOption('--key <file>', 'your operator key file')
-    .addOption(passphraseFileOption())
-    .addOption(signWithOption())
-    .action(async (file, options) => {
-      await signPartyFile(file, await openSigningKey(options));
-      await writeLine(`next: send ${file} to the assembler, with the public key of your issuer`);
-    });
-
+  genesis.addCommand(defineSign().action(signOwnParty));
   genesis.addCommand(defineAssemble().action(assembleGenesis));
   genesis
     .command('show')
     .summary('review a genesis file before you accept it')
     .description(
       'Print the members, parameters and fault tolerance of a genesis file. Its hash, the chain id, is also ' +
-        'printed as 32 English words, which you compare with every other party, for example by telephone.',
+        'printed as 32 English words, which you compare with every other party, for example by telephone. Each ' +
+        'issuer is matched against the signed party files beside the genesis file, such as genesis.parties.json.',
     )
     .argument('<file>', 'the genesis file to review')
     .option(
@@ -182,11 +185,47 @@ Examples:
   return genesis;
 }
 
+const defineSign = () =>
+  new Command('sign')
+    .summary("sign your party's public file with your operator key and issuer key")
+    .description(
+      'Sign your party.json with your operator key, and with your issuer key if the file names one. Run this on a ' +
+        'machine that runs no node.',
+    )
+    .argument('<file>', 'a copy of party.json; the signatures are added to this file')
+    .requiredOption(
+      '--key <file>',
+      'your operator key file or your issuer key file; repeat for both, which then share a passphrase unless you ' +
+        'type one for each, or run the command once for each key',
+      collectValues,
+    )
+    .addOption(passphraseFileOption())
+    .addOption(signWithOption());
+
+async function signOwnParty(file: string, options: OptionsOf<typeof defineSign>): Promise<void> {
+  // Opening a key erases the variable, and the next key needs it too.
+  const { SYNOD_PASSPHRASE } = process.env;
+  const keys = [];
+  for (const key of options.key) {
+    if (SYNOD_PASSPHRASE) process.env.SYNOD_PASSPHRASE = SYNOD_PASSPHRASE;
+    keys.push(await openSigningKey({ ...options, key }));
+  }
+
+  const unsigned = findUnsignedRole(await signPartyFile(file, ...keys));
+  await writeLine(
+    unsigned === undefined
+      ? `next: send ${file} to the assembler, or to the other parties if the network runs already`
+      : commandLine`next: synod genesis sign ${file} --key ${unsigned === 'issuer' ? 'ISSUER-KEY' : 'OPERATOR-KEY'}`,
+  );
+}
+
 const defineAssemble = () =>
   new Command('assemble')
     .summary('build a genesis file from the public files of all parties')
     .description(
-      'Build a genesis file from the public files of all parties. This needs no secret key, so anybody can do it.',
+      'Build a genesis file from the public files of all parties. This needs no secret key, so anybody can do it. ' +
+        'The issuers come from the party files, which are then written beside the genesis file, such as into ' +
+        'genesis.parties.json.',
     )
     .argument(
       '<parties...>',
@@ -197,7 +236,12 @@ const defineAssemble = () =>
     .requiredOption('--out <file>', 'the genesis file to create')
     .addOption(protocolOption())
     .addOption(paramOption())
-    .addOption(issuerOption())
+    .option(
+      '--issuer <key>',
+      'also let this issuer admit clients, although no party file names it, such as a common issuer of all parties; ' +
+        "give the issuer's key file or public key in hex, and repeat for several",
+      collectValues,
+    )
     .addOption(openOption())
     .addOption(appOption())
     .addOption(appSettingsOption())
@@ -210,9 +254,10 @@ const defineAssemble = () =>
     );
 
 async function assembleGenesis(files: readonly string[], options: OptionsOf<typeof defineAssemble>): Promise<void> {
-  const { name, out, protocol, param = [], issuer, policy } = options;
+  const { name, out, protocol, param = [], policy } = options;
   const genesisFile = planOutput('--out', out);
-  const members = files.map(readParty);
+  const partyFiles = files.map(readPartyFile);
+  const members = partyFiles.map(({ party: { issuer: _, ...member } }) => member);
   if (members.length < membersMin(protocol))
     throw usageError(`${protocol} needs at least ${membersMin(protocol)} parties`, 'Give the file of every party.');
 
@@ -225,12 +270,17 @@ async function assembleGenesis(files: readonly string[], options: OptionsOf<type
       );
   }
 
-  requireIssuerForDriver(options, issuer);
+  const recorded = partyFiles.filter(namesIssuer);
+  // A pipe or a terminal has no place beside it.
+  const isStream = statSync(out, { throwIfNoEntry: false }) !== undefined;
+  const recordFile = recorded.length === 0 || isStream ? undefined : planOutput('--out', partyRecordPathOf(out));
+
+  const issuers = collectIssuers(recorded, options);
+  requireIssuerForDriver(options, issuers);
   requireIssuerOrOpen(
     members.map(({ address }) => hostOf(new URL(address!))), // checked above
-    options,
+    { ...options, ...(issuers && { issuer: issuers }) },
   );
-  const issuers = issuer?.map((key) => toHex(resolvePublicKey(key)));
   const rest = {
     ...(policy === undefined ? {} : { policy: { signatures: policy } }),
     issuers,
@@ -249,7 +299,33 @@ async function assembleGenesis(files: readonly string[], options: OptionsOf<type
 
   await testGenesisDriverSettings(rest.app, options.appOption);
   await genesisFile.write(document, PUBLIC);
-  await writeLine(`next: send ${out} to all ${members.length} parties, for \`synod genesis show FILE --party DIR\``);
+  await recordFile?.write(encodePartyRecord(recorded), PUBLIC);
+
+  const written = recordFile === undefined ? out : `${out} and ${recordFile.path}`;
+  await writeLine(
+    `next: send ${written} to all ${members.length} parties, for \`synod genesis show FILE --party DIR\``,
+  );
+}
+
+/** Returns the issuers of the party files and of `--issuer`, each once. Undefined for an open chain. */
+function collectIssuers(
+  recorded: readonly PartyFile[],
+  { issuer = [], open }: OptionsOf<typeof defineAssemble>,
+): string[] | undefined {
+  if (open && recorded.length > 0)
+    throw usageError(
+      `an open network has no issuers, but the file of ${recorded.map(({ party }) => party.name).join(', ')} names one`,
+      'Leave out --open, or have each of these parties make a new directory without --issuer.',
+    );
+
+  const named = recorded.flatMap(({ party }) => party.issuer ?? []);
+  const issuers = [...new Set([...named, ...issuer.map((key) => toHex(resolvePublicKey(key)))])];
+  if (issuers.length > ISSUERS_MAX)
+    throw usageError(
+      `these are ${issuers.length} issuers, and a chain has at most ${ISSUERS_MAX}`,
+      'Let several parties name the same issuer, as docs/how-to/access.md describes.',
+    );
+  return issuers.length === 0 ? undefined : issuers;
 }
 
 /** Returns the host without the brackets of an IPv6 address. */
@@ -259,13 +335,27 @@ async function showGenesis(file: string, { party }: { readonly party?: string })
   const { genesis } = unwrapOrThrow(loadGenesis(native, file));
   // Check before printing, so that a party whose entry was changed gets no chain id to confirm.
   const own = party === undefined ? null : requireOwnPartyUnchanged(genesis, party);
-  for (const line of describeGenesis(genesis, Date.now())) await writeLine(line);
+  const partyFiles = readKeptPartyFiles(file);
+  for (const line of describeGenesis(genesis, Date.now(), partyFiles)) await writeLine(line);
+  for (const line of describeUnmatchedIssuers(file, genesis, partyFiles)) await writeLine(line);
 
   if (party === undefined || own === null)
     return writeLine('no party was checked: if you are a founder, add --party DIR');
   await writeLine(`${own.name} is in the document unchanged`);
   await writeLine(`first: compare all the words with each of the ${genesis.initial.members.length - 1} other members`);
   await writeLine(commandLine`next: synod genesis accept ${file} --party ${party} --chain ${toHex(genesis.chainId)}`);
+}
+
+/** Returns the lines that say what to do about the issuers that no party file accounts for. */
+function describeUnmatchedIssuers(file: string, { initial }: Genesis, partyFiles: readonly PartyFile[]): string[] {
+  const matches = matchIssuers([initial], partyFiles);
+  if (matches.every(({ parties }) => parties.length > 0)) return [];
+
+  const record = partyRecordPathOf(file);
+  return [
+    ...(existsSync(record) ? [] : [`there is no ${record}: if the assembler has sent the party files, put them there`]),
+    'first: ask the other members by telephone who holds each unmatched issuer, which may belong to the assembler',
+  ];
 }
 
 /** Returns a new command that writes a genesis document and a config into a node's directory. */
@@ -311,7 +401,10 @@ function loadGenesisWithChainId(file: string, chain: Bytes): LoadedGenesis {
 const defineAccept = () =>
   configuringCommand('accept')
     .summary('install a reviewed genesis file, and write your config')
-    .description("Copy a reviewed genesis file into your party's directory, and write your replica's config there.")
+    .description(
+      "Copy a reviewed genesis file and the party files beside it into your party's directory, and write your " +
+        "replica's config there.",
+    )
     .requiredOption('--party <dir>', 'the directory that `synod keys generate --party` made for you')
     .option('--open', 'listen beyond loopback, although the network has no issuer and only loopback addresses')
     .addOption(driverArgumentOption());
@@ -329,6 +422,9 @@ async function acceptGenesis(file: string, options: OptionsOf<typeof defineAccep
   const altered = genesis.initial.members.find(({ address }) => usableAddress(address) === undefined);
   if (altered) throw usageError(`${altered.name} has no usable address`, 'Have the document assembled again.');
 
+  const partyFiles = readKeptPartyFiles(file).filter(
+    (each) => membershipOf(each.party, [genesis.initial]) === 'current',
+  );
   dropRootToOwnerOf([join(directory, REPLICA_KEY_FILE)]);
   const config = buildPartyConfig(genesis, party, options);
   if (!hasIssuers(genesis.initial) && !options.open)
@@ -352,11 +448,20 @@ async function acceptGenesis(file: string, options: OptionsOf<typeof defineAccep
 
     // The config comes last, so that an interrupted call leaves nothing that could start.
     rmSync(configFile, { force: true });
+    await keepPartyFiles(join(directory, GENESIS_FILE), partyFiles);
     await writeGenesisAndConfig(directory, document, config);
   } finally {
     await opened.file.close();
   }
 
+  const isOwnFileKept = readKeptPartyFiles(join(directory, GENESIS_FILE)).some(
+    (each) => each.party.publicKey === party.publicKey,
+  );
+  if (party.issuer !== undefined && !isOwnFileKept)
+    printNotice(
+      `your signed party file is not in ${partyRecordPathOf(file)}; to keep the missing files, run ` +
+        `\`${commandLine`synod node party add FILE --network ${directory}`}\``,
+    );
   await printStartAdvice(genesis, directory, []);
 }
 
@@ -364,11 +469,17 @@ const defineJoin = () =>
   configuringCommand('join')
     .summary('create the files of a new member for a running network')
     .description(
-      "Write a new replica key, its sign-state and a config into a node's directory, and print the public key.",
+      "Write a new replica key, its sign-state and a config into a node's directory, and print the public key. " +
+        'The party files beside the genesis file are copied too.',
     )
     .requiredOption('--to <dir>', 'the new or empty directory of the node')
     .requiredOption('--name <name>', 'the name of the new member, or of the member whose host is lost')
     .requiredOption('--address <url>', 'the address at which others reach this node, such as ws://10.0.0.5:7000')
+    .option(
+      '--operator <key>',
+      "also write party.json for a new party, with this operator's public key, in hex or as a file .pub",
+    )
+    .option('--issuer <key>', "with --operator: the public key of the new party's issuer, in the same form")
     .addOption(passphraseFileOption())
     .addOption(new Option('--unencrypted', 'store the key without a passphrase').conflicts('passphraseFile'));
 
@@ -377,6 +488,10 @@ async function joinNetwork(file: string, options: OptionsOf<typeof defineJoin>):
   const { genesis, document } = loadGenesisWithChainId(file, options.chain);
   checkNameAndAddress(options.name, options.address);
   const config = buildPartyConfig(genesis, options, options);
+  const [operatorKey, issuer] = [options.operator, options.issuer].map((key) =>
+    key === undefined ? undefined : toHex(resolvePublicKey(key)),
+  );
+  if (issuer !== undefined && operatorKey === undefined) throw usageError('--issuer needs --operator');
   await requireEmptyDirectory(options.to);
 
   const passphrase = await readNewKeyPassphrase(options);
@@ -386,6 +501,10 @@ async function joinNetwork(file: string, options: OptionsOf<typeof defineJoin>):
     await writeKeyFile(join(draft, REPLICA_KEY_FILE), secret, passphrase);
     await createSignState(signStatePathIn(draft), secret, genesis);
     await writeGenesisAndConfig(draft, document, config);
+    // The files of later parties count once the node has their epochs.
+    await keepPartyFiles(join(draft, GENESIS_FILE), readKeptPartyFiles(file));
+    if (operatorKey !== undefined)
+      await updateFile(join(draft, PARTY_FILE), encodeNewPartyFile(secret, { ...options, operatorKey, issuer }));
     // If this node replaces a lost host, a load balancer may still send users here. So mark their tokens as lost.
     if (hasIssuers(genesis.initial) && genesis.initial.members.some(({ name }) => name === options.name))
       await new TokenStore(join(draft, DATA_DIRECTORY)).markLost();
@@ -393,6 +512,7 @@ async function joinNetwork(file: string, options: OptionsOf<typeof defineJoin>):
 
   await writeLine(toHex(secret.publicKey));
   await printStartAdvice(genesis, options.to, ['--observe']);
+  if (operatorKey !== undefined) await writeLine(describeSigningStep(join(options.to, PARTY_FILE)));
 }
 
 async function writeGenesisAndConfig(directory: string, genesis: Bytes, config: NodeConfigDocument): Promise<void> {

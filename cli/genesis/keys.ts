@@ -34,8 +34,8 @@ import type { OptionsOf } from '../shared/options.ts';
 import { passphraseFileOption } from '../shared/options.ts';
 import { writeJson, writeLine } from '../shared/output.ts';
 import { planOutput } from '../shared/output-files.ts';
+import { checkNameAndAddress, createParty, describeSigningStep } from '../shared/party-files.ts';
 import { asksKeyboard, readNewKeyPassphrase, requirePassphrase } from '../shared/passphrase.ts';
-import { checkNameAndAddress, createParty } from './party-files.ts';
 
 export function keysCommand() {
   const keys = new Command('keys')
@@ -49,7 +49,8 @@ export function keysCommand() {
       `
 Examples:
   $ synod keys generate operator.key issuer.key
-  $ synod keys generate north --party north --address ws://10.0.0.1:7000 --operator OPERATOR-PUBLIC-KEY
+  $ synod keys generate north --party north --address ws://10.0.0.1:7000 --operator OPERATOR-PUBLIC-KEY \\
+      --issuer ISSUER-PUBLIC-KEY
   $ synod keys show net/node-0/replica.key
   $ synod keys encrypt net/client.key --passphrase-file passphrase.txt`,
     );
@@ -110,12 +111,17 @@ const defineGenerate = () =>
     .option(
       '--operator <key>',
       'with --party: the public key with which you will approve reconfigurations, in hex or as a file .pub',
+    )
+    .option(
+      '--issuer <key>',
+      'with --party: the public key with which you will admit your users, in hex or as a file .pub (default: your ' +
+        'party has no issuer of its own)',
     );
 
 type GenerateOptions = OptionsOf<typeof defineGenerate>;
 
 async function generateParty(directory: string, options: GenerateOptions): Promise<void> {
-  const { party: name, address, operator } = options;
+  const { party: name, address, operator, issuer } = options;
   if (name === undefined || address === undefined || operator === undefined)
     throw usageError(
       'a founder needs --party, --address and --operator',
@@ -126,16 +132,16 @@ async function generateParty(directory: string, options: GenerateOptions): Promi
 
   const file = await createParty(
     directory,
-    { name, address },
+    { name, address, issuer: issuer === undefined ? undefined : toHex(resolvePublicKey(issuer)) },
     resolvePublicKey(operator),
     await readNewKeyPassphrase(options),
   );
-  await writeLine(`next: take ${file}, which holds no secret, to the operator's machine, for \`synod genesis sign\``);
+  await writeLine(describeSigningStep(file));
 }
 
 async function generateKeys(files: readonly string[], options: GenerateOptions): Promise<void> {
-  const { signState, party, address, operator } = options;
-  const isParty = (party ?? address ?? operator) !== undefined;
+  const { signState, party, address, operator, issuer } = options;
+  const isParty = (party ?? address ?? operator ?? issuer) !== undefined;
   const [first = ''] = files;
   if (files.length === 1) return (isParty ? generateParty : generateKey)(first, options);
 

@@ -22,7 +22,7 @@ export const HELD_TOKENS_FILE = 'held-tokens.json';
 
 /** The names in the backups of all releases, and those beside them that a node would use, such as a token's file. */
 const OWN_NAMES = [
-  /^\.\.\/(config\.json|config\.schema\.json|genesis\.json|recoveries|client\.key|held-tokens\.json)$/,
+  /^\.\.\/(config\.json|config\.schema\.json|genesis(\.parties)?\.json|recoveries|client\.key|held-tokens\.json)$/,
   /^\.\.\/(replica|next)\.key(\.sign-state)?$/,
   /^(backup\.json|sign-state|epochs|app-certified\.json|tokens-(held|lost|restored))$/,
   /^tokens(\/(revoked\.[0-9a-f]{64}|[a-z0-9-]{1,32}))?$/,

@@ -35,6 +35,7 @@ import { CONFIG_FILE, DATA_DIRECTORY, GENESIS_FILE, REPLICA_KEY_FILE, SCHEMA_FIL
 import { loadNodeFiles, type NodeFiles } from '../shared/node-files.ts';
 import { printNotice, quoteWord } from '../shared/output.ts';
 import { PRIVATE, updateFile } from '../shared/output-files.ts';
+import { readKeptPartyFiles } from '../shared/party-record.ts';
 import { isOwnName, listBackupEntries, notABackupError } from './backup-files.ts';
 import { type BackupSegment, hashFile, segmentListSchema, segmentPath } from './backup-segments.ts';
 import { describeLostBlocks, isSegmentDamaged, type SalvagedLog } from './lost-blocks.ts';
@@ -156,6 +157,9 @@ export async function verifyBackupFiles(data: string, { withKeys }: { withKeys: 
   // Some files say something by their names alone, such as the revocation of a token.
   const missing = manifest.files?.find((path) => !path.startsWith('log/') && !existsSync(join(data, path)));
   if (withKeys && missing !== undefined) throw backupDamagedError(join(data, missing));
+
+  // The party files have no hash. Reading them verifies their signatures, and reports damage.
+  if (withKeys) readKeptPartyFiles(join(data, '..', GENESIS_FILE));
 
   let isEngineChanged = false;
   for (const path of Object.keys(manifest.sha256)) {

@@ -5,9 +5,9 @@
 // sign-state. It has a new one in quarantine: the restored replica does not vote until its forgotten votes no longer
 // matter (REC-7).
 //
-// A backup has the layout of a node's directory: config, genesis document, keys, the records of the tokens, epoch
-// proofs and evidence. With `--with-log` it also has the log and a snapshot of the application. The replica may run
-// meanwhile, and no passphrase is needed.
+// A backup has the layout of a node's directory: config, genesis document, party files, keys, the records of the
+// tokens, epoch proofs and evidence. With `--with-log` it also has the log and a snapshot of the application. The
+// replica may run meanwhile, and no passphrase is needed.
 //
 // The invariants:
 //   - The folder is written completely or not at all, and `--keep n` always leaves the newest n complete backups.
@@ -75,6 +75,7 @@ import { loadNodeFiles, type NodeFiles } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 import { createFile, PRIVATE } from '../shared/output-files.ts';
+import { keepPartyFiles, partyRecordPathOf, readKeptPartyFiles } from '../shared/party-record.ts';
 import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { integerParser } from '../shared/values.ts';
 import {
@@ -165,8 +166,8 @@ const define = () =>
     .addHelpText(
       'after',
       `
-A backup has the layout of a node's directory: config, genesis file, the proofs of past reconfigurations, the keys,
-the hashes of the tokens, and the stored evidence. Encrypted keys stay encrypted, so no passphrase is needed.
+A backup has the layout of a node's directory: config, genesis file, party files, the proofs of past reconfigurations,
+the keys, the hashes of the tokens, and the stored evidence. Encrypted keys stay encrypted, so no passphrase is needed.
 A backup never has the replica's real sign-state, which would be outdated at once.
 It has a sign-state in quarantine instead, with which the replica does not vote at first.
 The backup contains the replica's key, so protect it like the key. \`synod restore\` restores it.
@@ -306,6 +307,7 @@ async function copyNodeFiles(
   copyFileSync(config.genesis, join(draft, GENESIS_FILE));
   const recoveries = recoveriesFile(config.genesis);
   if (existsSync(recoveries)) copyFileSync(recoveries, recoveriesFile(join(draft, GENESIS_FILE)));
+  await keepPartyFiles(join(draft, GENESIS_FILE), readKeptPartyFiles(config.genesis));
   if (history === null) {
     await copyProofFiles(config, folder);
     // The manifest must not vouch for damaged proofs. If the original is damaged too, the error names that file.
@@ -349,6 +351,8 @@ async function copyNodeFiles(
   // Each entry of the backup and of its folder `data` has one hash. The revocations are only names.
   const roots = new Set(own.map((path) => (path.startsWith('../') ? path : path.split('/')[0]!)));
   roots.delete('tokens');
+  // The party files have signatures instead, and their damage must not stop a restore.
+  roots.delete(partyRecordPathOf(`../${GENESIS_FILE}`));
   await writeManifest(folder, manifest, [...roots]);
   return history && `with its log (${describeBlocks(history.log)})${history.state}`;
 }

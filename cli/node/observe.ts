@@ -54,6 +54,8 @@ import * as files from '../shared/network-files.ts';
 import { collectValues, type OptionsOf, parseHostAndPort, passphraseFileOption } from '../shared/options.ts';
 import { commandLine, printNotice, writeLine } from '../shared/output.ts';
 import { createFile } from '../shared/output-files.ts';
+import type { PartyFile } from '../shared/party-files.ts';
+import { keepPartyFiles, readKeptPartyFiles } from '../shared/party-record.ts';
 import { asksKeyboard, readNewKeyPassphrase } from '../shared/passphrase.ts';
 import { findFreePortRange } from '../shared/ports.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
@@ -136,7 +138,7 @@ async function runObserver(file: string, folder: string, options: Options): Prom
     if (!equalBytes(unwrapOrThrow(loadGenesis(native, existing.genesis)).genesis.chainId, loaded.genesis.chainId))
       throw usageError(`${folder} belongs to another chain than ${file}`, 'Give a new folder.');
     await updateObserver(existing, options);
-  } else newPassphrase = await createObserver(folder, loaded, options);
+  } else newPassphrase = await createObserver(folder, loaded, readKeptPartyFiles(file), options);
 
   const config = unwrapOrThrow(loadConfig(path));
   const { publicKey } = inspectKeyFile(config.key);
@@ -265,7 +267,12 @@ async function buildObserverConfig(
 }
 
 /** Returns the passphrase of the new key, or null if it has none. */
-async function createObserver(folder: string, { genesis, document }: LoadedGenesis, options: Options) {
+async function createObserver(
+  folder: string,
+  { genesis, document }: LoadedGenesis,
+  partyFiles: readonly PartyFile[],
+  options: Options,
+) {
   await files.requireEmptyDirectory(resolve(folder));
   const secret = SecretKey.generate();
   const config = await buildObserverConfig(
@@ -285,6 +292,7 @@ async function createObserver(folder: string, { genesis, document }: LoadedGenes
     const copy = join(draft, files.GENESIS_FILE);
     mkdirSync(join(draft, files.DATA_DIRECTORY), { mode: 0o700 });
     createFile(copy, document);
+    await keepPartyFiles(copy, partyFiles);
     if (genesis.recoveries) createFile(recoveriesFile(copy), `${genesis.recoveries.map(toHex).join('\n')}\n`);
     createFile(join(draft, files.CONFIG_FILE), files.encodePrettyJson(config));
     await writeKeyFile(join(draft, files.REPLICA_KEY_FILE), secret, passphrase);

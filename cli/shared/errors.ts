@@ -83,6 +83,10 @@ export const commandErrors = {
   ],
   'genesis-differs': [notProved, 'the genesis document has another chain id; do not start'],
   'party-invalid': [usage, 'the party file is damaged or not signed; ask for it again'],
+  'party-record-invalid': [
+    usage,
+    "the kept party files are unreadable; delete that file, and add another party's copy",
+  ],
   'party-changed': [notProved, 'the genesis document has changed your entry; do not start'],
   'directory-not-empty': [
     usage,

@@ -8,13 +8,13 @@ import { chainIdToWords, describeGenesis } from '../../cli/genesis/describe-gene
 import { genesisCommand } from '../../cli/genesis/genesis.ts';
 import { initCommand } from '../../cli/genesis/init.ts';
 import { keysCommand } from '../../cli/genesis/keys.ts';
-import { createParty, readParty, signPartyFile } from '../../cli/genesis/party-files.ts';
 import { backupCommand } from '../../cli/node/backup.ts';
 import { checkPorts } from '../../cli/node/doctor/host.ts';
 import { repairCommand } from '../../cli/node/repair.ts';
 import { unwrapOrThrow } from '../../cli/shared/errors.ts';
 import { openKeyFile } from '../../cli/shared/key-files.ts';
 import { loadNodeFiles, withSignStateLocks } from '../../cli/shared/node-files.ts';
+import { createParty, readParty, signPartyFile } from '../../cli/shared/party-files.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { loadConfig, loadGenesis } from '../../daemon/config.ts';
@@ -61,7 +61,7 @@ const forgeries = [{ name: 'thief' }, { address: 'ws://thief:1' }, { publicKey: 
 t.test('[FND-1] both keys sign every field of a party', async (t) => {
   const file = files[0]!;
   t.throws(() => readParty(at('north/party.json')), { message: /operatorKey has not signed/ });
-  await t.rejects(signPartyFile(file, thief), { message: /which is not yours/ }, 'a host cannot swap the operator');
+  await t.rejects(signPartyFile(file, thief), { message: /but not your key/ }, 'a host cannot swap the operator');
   for (const fields of forgeries)
     t.throws(() => readParty(changed(file, { party: { ...own, ...fields } })), { code: 'party-invalid' });
   for (const [held, claimed] of [
