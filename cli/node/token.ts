@@ -7,6 +7,7 @@
 import { fchmodSync, fstatSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { type AccessRole, roles } from '../../daemon/access/roles.ts';
+import { newestSecretOf } from '../../daemon/access/token-record.ts';
 import { TOKEN_NAME, TOKENS_MAX, type TokenSet, TokenStore, tokenSetSchema } from '../../daemon/access/tokens.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import { allowHttpConfigOption } from '../shared/config-edits.ts';
@@ -172,7 +173,9 @@ async function importExport(config: NodeConfig, options: ImportOptions): Promise
   if (problem !== null)
     throw usageError(`standard input is not imported: ${problem}`, 'Revoke what is in the way, and export again.');
 
-  const discarded = held.filter(([name, { hash }]) => tokens.readRecord(name)?.hash !== hash).map(([name]) => name);
+  const discarded = held
+    .filter(([name, { clientKey }]) => tokens.readRecord(name)?.clientKey !== clientKey)
+    .map(([name]) => name);
   if (discarded.length > 0) printNotice(`These tokens of the backup are discarded: ${discarded.join(', ')}.`);
   if (addsTokens) printNotice(NEW_BACKUP_NOTICE);
 }
@@ -238,7 +241,8 @@ async function createToken(
 async function listTokens(node: string | undefined, options: Options): Promise<void> {
   const tokens = new TokenStore(loadNodeConfigAsOwner(node).dataDir);
   const toRow = (name: string, record: ReturnType<TokenStore['readRecord']>) => {
-    const { roles = [], created = null, until = null, clientKey = null } = record ?? {};
+    const { roles = [], created = null, clientKey = null } = record ?? {};
+    const until = (record && newestSecretOf(record).until) ?? null;
     return { name, roles, created, until, clientKey };
   };
   const rows = tokens.listNames().map((name) => toRow(name, tokens.readRecord(name)));

@@ -24,7 +24,7 @@ import type { ReplicaPort } from '../ports.ts';
 import { OWN_TOKEN_PREFIX } from './local-credentials.ts';
 import { type AccessSettings, accessModeOf, isReadingClosed, SettingsWatcher } from './openness.ts';
 import type { AccessRole } from './roles.ts';
-import { type TokenHolder, TokenStore } from './tokens.ts';
+import { describeExpiry, type TokenCheck, type TokenHolder, TokenStore } from './tokens.ts';
 
 /** True for the messages that only a reader may send. Grants decide about `submit`. */
 export const needsReadPermission: Readonly<Record<ClientMessage['kind'], boolean>> = {
@@ -69,9 +69,13 @@ export interface Reader {
   readonly isBound: boolean;
 }
 
-interface Refusal {
-  readonly code: 'token-missing' | 'token-unknown' | 'role-missing';
+export interface Refusal {
+  readonly code: 'token-missing' | 'token-unknown' | 'role-missing' | 'damaged';
   readonly message: string;
+  /** The end of an expired token, in ms. */
+  readonly expiredAt?: number;
+  /** The node's own error, for its log. */
+  readonly error?: unknown;
 }
 
 export class Access {
@@ -115,6 +119,11 @@ export class Access {
     this.#watcher?.close();
   }
 
+  /** The earlier token of the commands stops working at once. */
+  replaceOwnToken(token: string): void {
+    this.#tokens.replaceOwnToken(token);
+  }
+
   get #settingsInFile(): AccessSettings {
     return this.#watcher?.settings ?? this.#config;
   }
@@ -155,25 +164,59 @@ export class Access {
     const remedy = `ask this node's operator for a token with the role ${role} (synod node token create)`;
     if (token === undefined) return { code: 'token-missing', message: `send "Authorization: Bearer TOKEN"; ${remedy}` };
 
-    const bearer = this.#tokens.authenticate(token);
-    if (bearer === null)
-      return { code: 'token-unknown', message: `the token has ended, is revoked, or is not from this node; ${remedy}` };
+    const check = this.#tokens.check(token);
+    if (check.status !== 'valid') return refuseToken(check, remedy);
 
-    return bearer.roles.includes(role)
-      ? bearer
+    return check.holder.roles.includes(role)
+      ? check.holder
       : { code: 'role-missing', message: `the token has other roles; ${remedy}` };
+  }
+
+  /** Judges a request's token, whatever its roles. A request without a token gives `unknown`. */
+  checkToken(authorization = ''): TokenCheck {
+    const token = parseBearerToken(authorization);
+    return token === undefined ? { status: 'unknown' } : this.#tokens.check(token);
   }
 
   /** Returns the holder of a request's token, whatever its roles. Null if the request has no valid token. */
   findTokenHolder(authorization = ''): TokenHolder | null {
-    const token = parseBearerToken(authorization);
-    return token === undefined ? null : this.#tokens.authenticate(token);
+    const check = this.checkToken(authorization);
+    return check.status === 'valid' ? check.holder : null;
   }
 
   #isRoleOpen(role: AccessRole): boolean {
     const isOpenIn = (settings: AccessSettings) =>
       accessModeOf(settings, role, this.#hasIssuers, this.#hasEverHadIssuers) === 'open';
     return isOpenIn(this.#config) && isOpenIn(this.#settingsInFile);
+  }
+}
+
+/** [AUTH-23] Only the code `damaged` invites a retry. `remedy` says how to get a new token. */
+function refuseToken(check: Exclude<TokenCheck, { status: 'valid' }>, remedy: string): Refusal {
+  switch (check.status) {
+    case 'unknown':
+      return {
+        code: 'token-unknown',
+        message: `the token is revoked or replaced, or is not from this node; ${remedy}`,
+      };
+    case 'expired': {
+      const renewal = check.isReplaced
+        ? 'use the token that has replaced it'
+        : "ask this node's operator to replace it (synod node token rotate)";
+      return { code: 'token-unknown', message: `${describeExpiry(check)}; ${renewal}`, expiredAt: check.expiredAt };
+    }
+    case 'no-tokens':
+      return {
+        code: 'damaged',
+        message:
+          'this node has no tokens yet, or has lost them; ask another node, or have its operator create or import them (synod node token)',
+      };
+    case 'unreadable':
+      return {
+        code: 'damaged',
+        message: `this node cannot read its record of the token ${check.name}, and its log says why; ask again, or ask another node`,
+        error: check.error,
+      };
   }
 }
 

@@ -1,25 +1,22 @@
-// The bearer tokens of one node's HTTP API. `synod node token` creates and revokes them, and access.ts checks them.
+// The bearer tokens of one node's HTTP API. `synod node token` creates, rotates and revokes them, and access.ts checks
+// them.
 //
-// A token has the form `synod_NAME_SECRET`, and belongs to the file `tokens/NAME` in the data directory. That file is
-// read for each request. So commands need no lock, and a running node sees every change at once.
+// A token has the form `synod_NAME_SECRET`, and belongs to the record in the file `tokens/NAME` of the data directory
+// (token-record.ts). That file is read for each request, so a running node sees every change at once. A token belongs
+// to one node, because with a shared token one member could act as its holder at the others.
 //
-// The file holds a hash of the token and a salt, never the token. The key that signs the holder's bundles is derived
-// from the token and the salt together. So neither a stolen disk nor the token alone gives that key.
-//
-// Without the salt, the holder could use that key at the client API, and so escape roles and revocation. A token has
-// 256 random bits, so one SHA-256 protects it on disk. A token belongs to one node, because with a shared token one
-// member could act as its holder at the others.
+// [AUTH-23] "Unknown" is a final answer, so it needs an intact store. A damaged or vanished record gives another result.
+// So does a missing folder `tokens`, since a node cannot tell whether it has lost that folder or has never had one.
 //
 // Nodes behind one balancer share their tokens by `export` and `import`. A revoked token never returns by itself:
-//   - A revocation leaves the file `tokens/revoked.HASH`. Exports and backups carry those files, and nothing drops
-//     them.
+//   - A revocation leaves the file `tokens/revoked.ID`. Exports and backups carry those files, and nothing drops them.
 //   - Revocations after a backup may be lost with the old host. So a restore puts the backup's records *on hold*, in
 //     the file `tokens-held`, where no request finds them. The mark `tokens-lost` keeps the node unready.
 //   - An import ends that state, but only if its export is newer than the restore. It discards the held records.
 //   - If no other node has the tokens, the operator names those that are still valid, and `reviveHeld` takes them. Their
 //     client keys are unchanged, so their grants still apply, and no issuer must sign.
 
-import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
+import { createHash, randomBytes } from 'node:crypto';
 import { existsSync, statSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -28,31 +25,39 @@ import { tryParseJsonAs } from '../../client/json.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { createFileExclusively } from '../../keys/exclusive-file.ts';
-import { SecretKey } from '../../keys/keypair.ts';
+import type { SecretKey } from '../../keys/keypair.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import { listFolderContent, makeDirectory, syncDirectory, writeFileAtomically } from '../../storage/files.ts';
 import { readStoredFileSync } from '../../storage/stored-file.ts';
-import { type AccessRole, roles } from './roles.ts';
+import type { AccessRole } from './roles.ts';
+import {
+  createRecord,
+  endOf,
+  findSecret,
+  idOf,
+  isIntact,
+  isOutdatedBy,
+  mergeRecords,
+  newestSecretOf,
+  openClientKey,
+  type Rotation,
+  recordSchema,
+  rotateRecord,
+  secretsOf,
+  type TokenRecord,
+} from './token-record.ts';
 
 export const TOKENS_MAX = 256;
+/** The tokens of one name that a rotation may leave in its record. Each request computes a hash for each. */
+export const SECRETS_MAX = 16;
 export const TOKEN_NAME = /^[a-z0-9-]{1,32}$/;
 export const TOKEN = /^synod_([a-z0-9-]{1,32})_[0-9a-f]{64}$/;
-
-const hex = z.string().regex(/^[0-9a-f]{64}$/);
-const recordSchema = z.object({
-  roles: z.array(z.enum(roles)),
-  created: z.string(),
-  until: z.iso.datetime().optional(),
-  hash: hex,
-  salt: hex,
-  clientKey: hex,
-});
-type TokenRecord = z.output<typeof recordSchema>;
 
 /** The output of `synod node token export`. It holds no token, but with a token it gives that token's client key. */
 export const tokenSetSchema = z.object({
   at: z.iso.datetime(),
   tokens: z.record(z.string().regex(TOKEN_NAME), recordSchema),
-  revoked: z.array(hex),
+  revoked: z.array(z.string().regex(/^[0-9a-f]{64}$/)),
 });
 export type TokenSet = z.output<typeof tokenSetSchema>;
 
@@ -72,60 +77,129 @@ export interface TokenHolder {
   deriveSecretKey(): SecretKey;
 }
 
-/** The hash also covers what the token stands for, so a damaged file cannot give its holder another key. */
-const hashToken = (
-  token: string,
-  { salt, clientKey, until = '' }: Pick<TokenRecord, 'salt' | 'clientKey' | 'until'>,
-): Buffer => createHash('sha256').update(`${token} ${salt} ${clientKey}${until}`).digest();
+/** A token that the node has issued, and whose time is over. Only its holder can show it. */
+export interface ExpiredToken {
+  readonly status: 'expired';
+  readonly name: string;
+  readonly roles: readonly AccessRole[];
+  /** In ms since 1970. */
+  readonly expiredAt: number;
+  /** True if a rotation has made a newer token. */
+  readonly isReplaced: boolean;
+}
 
-/**
- * Returns a token's client key.
- * The holder lacks the salt and the disk lacks the token, so neither can sign alone.
- */
-const deriveClientKey = (token: string, salt: string): SecretKey =>
-  SecretKey.fromSeed(createHmac('sha256', salt).update(token).digest());
+export type TokenCheck =
+  | { readonly status: 'valid'; readonly holder: TokenHolder }
+  | ExpiredToken
+  /** Malformed, revoked, or from another node. */
+  | { readonly status: 'unknown' }
+  /** The node has no folder of tokens. Any stranger can get this result. */
+  | { readonly status: 'no-tokens' }
+  /** The record is damaged, has vanished, or cannot be read. The name in the token is unproved. */
+  | { readonly status: 'unreadable'; readonly name: string; readonly error: Error };
 
-function createTokenRecord(token: string, given: readonly AccessRole[], until?: string): TokenRecord {
-  const salt = toHex(randomBytes(32));
-  const clientKey = toHex(deriveClientKey(token, salt).publicKey);
-  const hash = toHex(hashToken(token, { salt, clientKey, until }));
-  return { roles: [...given], created: new Date().toISOString(), until, hash, salt, clientKey };
+export const describeExpiry = ({ name, expiredAt }: Pick<ExpiredToken, 'name' | 'expiredAt'>): string =>
+  `token ${name} expired at ${new Date(expiredAt).toISOString().replace(/\.\d+/, '')}`;
+
+const generateToken = (name: string): string => `synod_${name}_${toHex(randomBytes(32))}`;
+
+/** Stands for the unknown id of a damaged record. Its revocation ends no token, but shows that the file was removed. */
+const idOfDamaged = (name: string): string => createHash('sha256').update(`damaged ${name}`).digest('hex');
+
+/** Unlike `existsSync`, throws if the system cannot tell. */
+const isPresent = (path: string): boolean => statSync(path, { throwIfNoEntry: false }) !== undefined;
+
+const unreadable = (name: string, why: string): TokenCheck => ({
+  status: 'unreadable',
+  name,
+  // With a system call, the log does not take the error for a bug.
+  error: Object.assign(new Error(`tokens/${name}: ${why}`), { syscall: 'read' }),
+});
+
+/** Judges a token by a record that is not revoked. */
+function checkAgainstRecord(token: string, name: string, record: TokenRecord): TokenCheck {
+  const secret = findSecret(record, token);
+  if (secret === undefined) return { status: 'unknown' };
+
+  const { roles, clientKey } = record;
+  const expiredAt = endOf(secret);
+  if (expiredAt <= Date.now())
+    return { status: 'expired', name, roles, expiredAt, isReplaced: secret.replacedUntil !== undefined };
+
+  const deriveSecretKey = () => openClientKey(token, secret);
+  const holder = { name: name || 'operator', isOfCommands: name === '', roles, clientKey, deriveSecretKey };
+  return { status: 'valid', holder };
 }
 
 export class TokenStore {
   readonly #directory: string;
   /** The running node's token for the commands in its folder. It has no file here. */
-  readonly #ownRecord: TokenRecord | null;
+  #ownRecord: TokenRecord | null = null;
+  /** The last record of each name that `check` has read, for at most TOKENS_MAX names. It never admits a token. */
+  readonly #seenRecords = new Map<string, TokenRecord>();
 
   constructor(dataDir: string, ownToken?: string) {
     this.#directory = join(dataDir, 'tokens');
-    this.#ownRecord = ownToken === undefined ? null : createTokenRecord(ownToken, ['read', 'submit']);
+    if (ownToken !== undefined) this.replaceOwnToken(ownToken);
   }
 
-  /** [AUTH-3] Returns null unless the token is valid now. */
+  replaceOwnToken(token: string): void {
+    this.#ownRecord = createRecord(token, ['read', 'submit']);
+  }
+
+  /** [AUTH-3] [AUTH-23] Judges a token at this moment. Never throws. */
+  check(token: string): TokenCheck {
+    const name = TOKEN.exec(token)?.[1];
+    if (name === undefined)
+      return this.#ownRecord === null ? { status: 'unknown' } : checkAgainstRecord(token, '', this.#ownRecord);
+
+    try {
+      const record = this.#readFile(name);
+      if (record === 'damaged') return unreadable(name, 'the file is damaged');
+      if (record === 'missing') return this.#checkWithoutFile(token, name);
+
+      this.#rememberRecord(name, record);
+      return this.#isRevoked(idOf(record)) ? { status: 'unknown' } : checkAgainstRecord(token, name, record);
+    } catch (error) {
+      return unreadable(name, errorMessageOf(error));
+    }
+  }
+
+  #rememberRecord(name: string, record: TokenRecord): void {
+    this.#seenRecords.delete(name);
+    const [oldest = ''] = this.#seenRecords.keys();
+    if (this.#seenRecords.size >= TOKENS_MAX) this.#seenRecords.delete(oldest);
+    this.#seenRecords.set(name, record);
+  }
+
+  /** A command removes a record only after it has stored a revocation. Any other removal is a loss. */
+  #checkWithoutFile(token: string, name: string): TokenCheck {
+    const seen = this.#seenRecords.get(name);
+    const wasKnown = seen !== undefined && findSecret(seen, token) !== undefined;
+    if (wasKnown && !this.#isRevoked(idOf(seen)) && !this.#isRevoked(idOfDamaged(name)))
+      return unreadable(name, 'the file has vanished');
+    return { status: isPresent(this.#directory) ? 'unknown' : 'no-tokens' };
+  }
+
+  /** Returns null unless the token is valid now. */
   authenticate(token: string): TokenHolder | null {
-    const name = TOKEN.exec(token)?.[1] ?? '';
-    const record = this.readRecord(name) ?? this.#ownRecord;
-    if (record === null || !timingSafeEqual(hashToken(token, record), Buffer.from(record.hash, 'hex'))) return null;
-    if (this.#hasEnded(record)) return null;
-
-    return {
-      name: name || 'operator',
-      isOfCommands: name === '',
-      roles: record.roles,
-      clientKey: record.clientKey,
-      deriveSecretKey: () => deriveClientKey(token, record.salt),
-    };
+    const check = this.check(token);
+    return check.status === 'valid' ? check.holder : null;
   }
 
-  /** True if this holder's token has a file here, and is valid now. */
+  /** True if this holder's record has a file here, and a token that is valid now. */
   isStillValid({ name, clientKey }: Pick<TokenHolder, 'name' | 'clientKey'>): boolean {
-    const record = this.readRecord(name);
-    return record?.clientKey === clientKey && !this.#hasEnded(record);
+    const record = this.#readUnrevoked(name);
+    return record?.clientKey === clientKey && secretsOf(record).some((secret) => endOf(secret) > Date.now());
   }
 
-  #hasEnded(record: TokenRecord): boolean {
-    return this.#isRevoked(record) || Date.parse(record.until ?? '') <= Date.now();
+  /** Returns the end of each name's newest token, if it has one, in ms. The earliest comes first, and may be past. */
+  listEnds(): { name: string; endsAt: number }[] {
+    const ends = this.listNames().flatMap((name) => {
+      const record = this.#readUnrevoked(name);
+      return record === null ? [] : { name, endsAt: endOf(newestSecretOf(record)) };
+    });
+    return ends.filter(({ endsAt }) => Number.isFinite(endsAt)).sort((a, b) => a.endsAt - b.endsAt);
   }
 
   listNames(): string[] {
@@ -134,16 +208,25 @@ export class TokenStore {
       .sort();
   }
 
-  /**
-   * Returns null if the file is missing or damaged.
-   * The read is synchronous, to keep strangers out of the threads that write the log.
-   */
+  /** Returns null if the file is missing or damaged. */
   readRecord(name: string): TokenRecord | null {
-    if (!TOKEN_NAME.test(name)) return null;
+    const record = this.#readFile(name);
+    return typeof record === 'string' ? null : record;
+  }
+
+  #readUnrevoked(name: string): TokenRecord | null {
+    const record = this.readRecord(name);
+    return record === null || this.#isRevoked(idOf(record)) ? null : record;
+  }
+
+  /** The read is synchronous, to keep strangers out of the threads that write the log. */
+  #readFile(name: string): TokenRecord | 'missing' | 'damaged' {
+    if (!TOKEN_NAME.test(name)) return 'missing';
     try {
-      return tryParseJsonAs(recordSchema, readText(join(this.#directory, name)));
+      const record = tryParseJsonAs(recordSchema, readText(join(this.#directory, name)));
+      return record !== null && isIntact(record) ? record : 'damaged';
     } catch (error) {
-      if (errnoOf(error) === 'ENOENT') return null;
+      if (errnoOf(error) === 'ENOENT') return 'missing';
       throw error;
     }
   }
@@ -154,8 +237,8 @@ export class TokenStore {
     given: readonly AccessRole[],
     until?: Date,
   ): Promise<{ token: string; clientKey: string }> {
-    const token = `synod_${name}_${toHex(randomBytes(32))}`;
-    const record = createTokenRecord(token, given, until?.toISOString());
+    const token = generateToken(name);
+    const record = createRecord(token, given, until?.toISOString());
 
     await mkdir(this.#directory, { recursive: true, mode: 0o700 });
     await createFileExclusively(join(this.#directory, name), `${JSON.stringify(record)}\n`);
@@ -163,27 +246,45 @@ export class TokenStore {
     return { token, clientKey: record.clientKey };
   }
 
-  /** Revokes a token, also one that is on hold. Returns false if there is no such token. */
+  /**
+   * [AUTH-21] Adds a new token to this name's record, and returns the only copy of that token.
+   * The caller must keep other writers of the record away.
+   */
+  async rotate(
+    name: string,
+    rotation: Omit<Rotation, 'newToken'>,
+  ): Promise<{ token: string; record: TokenRecord } | 'token-unknown' | 'too-many-secrets'> {
+    const token = generateToken(name);
+    const before = this.#readUnrevoked(name);
+    const record = before && rotateRecord(before, { ...rotation, newToken: token });
+    if (record === null) return 'token-unknown';
+    if (secretsOf(record).length > SECRETS_MAX) return 'too-many-secrets';
+
+    await this.#writeFile(name, `${JSON.stringify(record)}\n`);
+    return { token, record };
+  }
+
+  /** Revokes all tokens of a name, also if they are on hold. Returns false if there is no such name. */
   async revoke(name: string): Promise<boolean> {
     const record = this.readRecord(name) ?? this.readHeld().get(name);
     if (record === undefined && !this.listNames().includes(name)) return false;
 
-    if (record !== undefined) await this.addRevoked([record.hash]);
+    await this.addRevoked([record === undefined ? idOfDamaged(name) : idOf(record)]);
     await rm(join(this.#directory, name), { force: true });
     await syncDirectory(this.#directory);
     return true;
   }
 
-  #isRevoked({ hash }: TokenRecord): boolean {
-    return existsSync(join(this.#directory, REVOKED + hash));
+  #isRevoked(id: string): boolean {
+    return isPresent(join(this.#directory, REVOKED + id));
   }
 
   listRevoked(): string[] {
     return listFolderContent(this.#directory).flatMap((file) => /^revoked\.([0-9a-f]{64})$/.exec(file)?.[1] ?? []);
   }
 
-  async addRevoked(hashes: readonly string[]): Promise<void> {
-    for (const hash of hashes) await this.#writeFile(REVOKED + hash, '');
+  async addRevoked(ids: readonly string[]): Promise<void> {
+    for (const id of ids) await this.#writeFile(REVOKED + id, '');
   }
 
   async #writeFile(file: string, text: string): Promise<void> {
@@ -226,6 +327,9 @@ export class TokenStore {
   async import(set: TokenSet): Promise<string | null> {
     if (Date.parse(set.at) < this.#readRestoreTime()) return 'it is older than the restore of this node';
 
+    const damaged = Object.entries(set.tokens).find(([, record]) => !isIntact(record));
+    if (damaged !== undefined) return `its record of ${damaged[0]} is damaged`;
+
     const problem = await this.#addTokens(set);
     if (problem !== null) return problem;
     for (const file of ['held', 'lost'] as const) await this.#removeDurably(file);
@@ -250,38 +354,62 @@ export class TokenStore {
   /** Returns why the tokens and revocations are refused, or null if they were added. */
   async #addTokens({ tokens, revoked }: Omit<TokenSet, 'at'>): Promise<string | null> {
     const isUnrevoked = ([, record]: [string, TokenRecord]) =>
-      !this.#isRevoked(record) && !revoked.includes(record.hash);
-    const own = Object.entries(this.export().tokens);
+      !this.#isRevoked(idOf(record)) && !revoked.includes(idOf(record));
+    const stored = Object.entries(this.export().tokens);
+    const own = new Map(stored.filter(isUnrevoked));
     const given = new Map(Object.entries(tokens).filter(isUnrevoked));
 
-    const clash = own.filter(isUnrevoked).find(([name, { hash }]) => hash !== (given.get(name)?.hash ?? hash));
+    const clash = [...own].find(([name, record]) => idOf(record) !== idOf(given.get(name) ?? record));
     if (clash !== undefined) return `this node has another token named ${clash[0]}`;
-    if (new Map([...own.filter(isUnrevoked), ...given]).size > TOKENS_MAX)
-      return `a node has at most ${TOKENS_MAX} tokens`;
+    if (new Map([...own, ...given]).size > TOKENS_MAX) return `a node has at most ${TOKENS_MAX} tokens`;
 
     await this.addRevoked(revoked);
-    for (const [name] of own.filter((each) => !isUnrevoked(each))) await this.revoke(name);
-    for (const [name, record] of given) await this.#writeFile(name, `${JSON.stringify(record)}\n`);
+    for (const [name] of stored) if (!own.has(name)) await this.revoke(name);
+
+    // The backup may know a rotation that never reached the other node (AUTH-22).
+    const held = this.readHeld();
+    for (const [name, record] of given) {
+      const copies = [own.get(name), held.get(name)].flatMap((copy) =>
+        copy && idOf(copy) === idOf(record) ? copy : [],
+      );
+      await this.#writeFile(name, `${JSON.stringify(copies.reduce(mergeRecords, record))}\n`);
+    }
+
+    // Even without a token, the node now knows which tokens it has (AUTH-23).
+    await makeDirectory(this.#directory);
     return null;
   }
 
   /** Returns the records that are on hold, by their names. */
   readHeld(): Map<string, TokenRecord> {
     const unrevoked = [...this.#readUnrevokedOfBackup()];
-    return new Map(unrevoked.filter(([name, { hash }]) => this.readRecord(name)?.hash !== hash));
+    return new Map(unrevoked.filter(([name, { clientKey }]) => this.readRecord(name)?.clientKey !== clientKey));
   }
 
   /** Returns no records if the file is missing or damaged. */
   #readUnrevokedOfBackup(): Map<string, TokenRecord> {
     const path = this.#pathOf('held');
     const set = existsSync(path) ? tryParseJsonAs(tokenSetSchema, readText(path)) : null;
-    return new Map(Object.entries(set?.tokens ?? {}).filter(([, record]) => !this.#isRevoked(record)));
+    const records = Object.entries(set?.tokens ?? {});
+    return new Map(records.filter(([, record]) => isIntact(record) && !this.#isRevoked(idOf(record))));
   }
 
   /** [AUTH-15] Puts a backup's records on hold. `exported` is the text of its `exportForBackup`. */
   async hold(exported: Uint8Array): Promise<void> {
     await this.markLost();
     await writeFileAtomically(this.#pathOf('held'), exported);
+  }
+
+  /** [AUTH-22] Discards the held records that were rotated later, as these sets show. Returns their names. */
+  async discardOutdatedHeld(later: readonly TokenSet[]): Promise<string[]> {
+    const held = [...this.readHeld()];
+    const laterRecords = later.flatMap(({ tokens }) => Object.values(tokens));
+    const outdated = held.filter(([, record]) => laterRecords.some((other) => isOutdatedBy(record, other)));
+    if (outdated.length === 0) return [];
+
+    const tokens = Object.fromEntries(held.filter((each) => !outdated.includes(each)));
+    await writeFileAtomically(this.#pathOf('held'), Buffer.from(JSON.stringify({ ...this.export(), tokens })));
+    return outdated.map(([name]) => name);
   }
 
   /** True from `markLost` until the next import. */

@@ -14,7 +14,7 @@ import { type ApiRoute, isProblem } from './exchange.ts';
 import type { Problem } from './problem.ts';
 
 interface CallerParts {
-  readonly access?: Pick<Access, 'findTokenHolder'>;
+  readonly access?: Pick<Access, 'checkToken' | 'findTokenHolder'>;
   readonly feed: { readonly service: ServiceMeter };
 }
 
@@ -32,14 +32,14 @@ export const isExplorerRoute = ({ path }: ApiRoute): boolean => path.startsWith(
 
 /** [WHY-31] Authorizes the request. `counted` is undefined for a stranger, and for a route that serves operators. */
 export function identifyCaller(parts: CallerParts, call: Call) {
-  try {
-    const bearer = call.authorize();
-    return { bearer, counted: beginRequestMetric(parts, call, bearer) };
-  } catch (error) {
-    // The token's file cannot be read, which is never the caller's fault. The name in the token is unproved.
-    if (call.kind) parts.feed.service.beginOwnRequest('a-token-holder', call.kind).end('internal');
-    throw error;
-  }
+  const bearer = call.authorize();
+
+  // An unreadable record is never the caller's fault. The name in the token is unproved.
+  const isDamaged = isProblem(bearer) && bearer.code === 'damaged';
+  if (call.kind && isDamaged && parts.access?.checkToken(call.request.headers.authorization).status === 'unreadable')
+    return { bearer, counted: parts.feed.service.beginOwnRequest('a-token-holder', call.kind) };
+
+  return { bearer, counted: beginRequestMetric(parts, call, bearer) };
 }
 
 function beginRequestMetric(

@@ -99,7 +99,7 @@ export class DeliverRoute {
   }
 
   async servePage(exchange: Exchange) {
-    const { query, owner, account, counted, isRevoked } = exchange;
+    const { query, owner, account, counted, findRefusal } = exchange;
     const limit = parseInteger(query.get('limit'), parameters.transactions);
     const waitMs = parseInteger(query.get('timeout'), parameters.patience);
     if (isProblem(limit)) return limit;
@@ -124,7 +124,7 @@ export class DeliverRoute {
       const leftMs = until - performance.now();
       if (page.state === 'filled' || leftMs <= 0) {
         if (page.state !== 'filled') account.surcharge(account.prices.lookup);
-        return isRevoked?.() ? httpProblem('token-unknown') : page.reply;
+        return findRefusal?.() ?? page.reply;
       }
 
       const isUnchanged = page.next === after && head === this.#parts.replica.head().height;

@@ -111,7 +111,7 @@ export class EventStreams {
     if (hasUnsentUpdate) return;
 
     // The stream can outlast its token, so each update checks the token again [AUTH-3].
-    if (reader.exchange.isRevoked?.()) return this.#disconnectReader(reader);
+    if (reader.exchange.findRefusal?.()) return this.#disconnectReader(reader);
 
     this.#overview ??= JSON.stringify(this.#feed.overview());
     const entries = JSON.stringify(this.#feed.ring.entriesSince(position ?? 0));

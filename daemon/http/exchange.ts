@@ -77,8 +77,8 @@ export interface Exchange {
   readonly account: TimeAccount;
   /** The holder of the request's token, if one was checked. */
   readonly bearer?: TokenHolder | null;
-  /** True if the same request would now be refused. An endless answer must keep asking. */
-  readonly isRevoked?: () => boolean;
+  /** Returns why the same request would now be refused, or null. An endless answer must keep asking. */
+  readonly findRefusal?: () => Problem | null;
   /** Absent if the route does not serve users, but operators. */
   readonly counted?: OpenRequest | undefined;
   /** Leaves when the answer is sent, when the client goes away, or at the request's deadline. */

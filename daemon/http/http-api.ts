@@ -37,14 +37,14 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import type { Access } from '../access/access.ts';
+import type { Access, Refusal } from '../access/access.ts';
 import type { ReadKind, TimeAccount } from '../access/budget.ts';
 import { type HttpListener, httpListenersOf, isExemptFromTls, type RoleSettings } from '../access/roles.ts';
 import { ABANDONED, RequestScope } from '../access/scheduling.ts';
 import type { TokenHolder } from '../access/tokens.ts';
 import { AddressQuota } from '../gateway/address-quota.ts';
 import type { ChainTime } from '../gateway/chain-time.ts';
-import { runCatching } from '../gateway/failures.ts';
+import { isBug, runCatching } from '../gateway/failures.ts';
 import type { Gateway } from '../gateway/gateway.ts';
 import { type RequestKind, requestKinds } from '../inspect/why/service.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
@@ -103,6 +103,14 @@ const CLOSING_CHECK_MS = 10;
 /** In the metrics, as in nginx's log. */
 const CLIENT_LEFT = 499;
 const BUSY = httpProblem('busy', 'too many requests of this address or token wait', { retryAfterSeconds: 1 });
+const HOST_FAULT = httpProblem('damaged', "this node's disk or system has failed; ask again, or ask another node", {
+  retryAfterSeconds: 1,
+});
+const CLOCK_AHEAD = httpProblem(
+  'damaged',
+  "the token has expired only by this node's clock, which is ahead; ask another node",
+  { retryAfterSeconds: 1 },
+);
 const NO_ROOM = httpProblem('busy', 'too many answers are being read', { retryAfterSeconds: 1, mayBeOrdered: true });
 
 /** The routes that serve users. A submission also asks for its outcome (transactions.ts). */
@@ -172,6 +180,8 @@ interface Call {
   /** Absent if the request fits no route. */
   route?: ApiRoute;
   counted?: OpenRequest | undefined;
+  /** True if the request was refused before its route saw it. That may have cost the lookup of a token. */
+  isUnauthorized?: boolean;
   /** The address or the token whose quota of open requests counts this one. */
   quotaHolder?: string | undefined;
   /** Releases the memory of the answer. */
@@ -531,10 +541,13 @@ export class HttpApi {
     const { request, route, counted, owner } = call;
     this.#releaseRequestQuota(call);
     if (error !== ABANDONED) {
-      // A read error or a bug. Log the cause, but do not show it to the client.
+      // [FINAL-1] A fault of the disk or the system, or a bug. Log the cause, but do not show it to the client.
       counted?.end('internal');
       this.#options.onError?.(error, route?.path ?? 'none');
-      const problem = { ...this.#makeRetryableIfProvisional(httpProblem('internal')), mayBeOrdered: true };
+      const problem = {
+        ...this.#makeRetryableIfProvisional(isBug(error) ? httpProblem('internal') : HOST_FAULT),
+        mayBeOrdered: true,
+      };
       return await this.#chargeAndSend(call, problemReply(problem, request.method));
     }
 
@@ -559,7 +572,7 @@ export class HttpApi {
     const { request } = call;
     const account = this.#accountOfAddress(call);
     const discarded = this.#maybeDiscardBody(request, account);
-    const isCharged = request.method === 'POST' || NOT_ADMITTED.includes(reply.status);
+    const isCharged = request.method === 'POST' || call.isUnauthorized || NOT_ADMITTED.includes(reply.status);
     if (!isCharged) return this.#sendReply(call, reply, discarded);
     return this.#chargeForRefusal(request, account, 'surcharge').then(() => this.#sendReply(call, reply, discarded));
   }
@@ -595,6 +608,7 @@ export class HttpApi {
     const kind = requestKindOf(route, path);
     const { bearer, counted } = identifyCaller(this.#options, { route, kind, request, authorize });
     call.counted = counted;
+    call.isUnauthorized = isProblem(bearer);
     if (isProblem(bearer)) return bearer;
 
     // [BUD-3] A token's key counts as an address of its own. Probes are answered whatever else is going on.
@@ -608,8 +622,11 @@ export class HttpApi {
 
     const reading = route.role === 'metrics' ? undefined : readKindOf(route, path);
     const account = this.#accountOfPayer(route, call.address, bearer).scopedTo(owner, reading);
-    const isRevoked = () => isProblem(authorize());
-    const exchange = { request, path, query, address, account, bearer, isRevoked, counted, owner };
+    const findRefusal = () => {
+      const result = authorize();
+      return isProblem(result) ? result : null;
+    };
+    const exchange = { request, path, query, address, account, bearer, findRefusal, counted, owner };
     if (route.role === 'probe') return route.handle(exchange);
     if (route.role === 'metrics') return this.#serveAndChargeRead(route, exchange);
 
@@ -623,7 +640,7 @@ export class HttpApi {
   /** Returns the holder of the request's token, null if the request may pass without one, or a refusal. */
   #authorizeRequest(
     { serves }: HttpListener,
-    { role }: ApiRoute,
+    { role, path }: ApiRoute,
     { headers }: IncomingMessage,
   ): TokenHolder | Problem | null {
     const misdirected = this.#originPolicy.checkHostAndOrigin(headers);
@@ -636,7 +653,18 @@ export class HttpApi {
       );
 
     const result = this.#options.access?.authorize(role, headers.authorization) ?? null;
-    return result !== null && 'code' in result ? httpProblem(result.code, result.message) : result;
+    return result !== null && 'code' in result ? this.#toProblem(result, path) : result;
+  }
+
+  /** [AUTH-23] Returns the answer for a refused token, and logs a fault of this node. */
+  #toProblem({ code, message, expiredAt, error }: Refusal, route: string): Problem {
+    if (error !== undefined) this.#options.onError?.(error, route);
+    if (code === 'damaged') return httpProblem(code, message, { retryAfterSeconds: 1 });
+    if (expiredAt === undefined) return httpProblem(code, message);
+
+    const { replica } = this.#options;
+    const leftMs = expiredAt - (replica.quorumTime() ?? expiredAt);
+    return leftMs > replica.document.parameters.timeDriftMsMax ? CLOCK_AHEAD : httpProblem(code, message);
   }
 
   #accountOfPayer({ role }: ApiRoute, address: string, bearer: TokenHolder | null): TimeAccount {

@@ -130,7 +130,7 @@ t.test('[DMG-13] a backup that has lost a revocation is refused', async (t) => {
 });
 
 t.test('[AUTH-15] [AUTH-16] the commands bring a token back with its client key', async (t) => {
-  const { salt } = new TokenStore(at('net/node-0/data')).readRecord('shop')!;
+  const { salt } = JSON.parse(readFileSync(at('net/node-0/data/tokens/shop'), 'utf8'));
   const withSalt = filesIn(at('backups')).filter((path) => readFileSync(at('backups', path)).includes(salt));
   t.same(withSalt, ['backup-000001/held-tokens.json'], 'the folder `data` has no salt');
 

@@ -19,8 +19,8 @@ t.test('a token ends at its date, which nobody can move', async (t) => {
   t.equal(tokens.authenticate(past.token), null);
   t.match(tokens.authenticate(future.token), { name: 'future' });
   const set = tokens.export();
-  set.tokens.past!.until = undefined;
-  await tokens.import(set);
+  Object.assign(set.tokens.past!, { until: undefined, checksum: undefined });
+  t.equal(await tokens.import(set), null);
   t.equal(tokens.authenticate(past.token), null);
 });
 

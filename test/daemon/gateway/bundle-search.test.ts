@@ -37,7 +37,7 @@ for (const [index, [name, damage]] of Object.entries(damages).entries())
     const isReadable = index === 0;
 
     const { status } = await described(`${url}/v1/bundles/${toHex(digest)}?above=0&expiresAt=1`);
-    t.equal(status, isReadable ? 200 : 500, 'at the location of a 202');
+    t.equal(status, isReadable ? 200 : 503, 'at the location of a 202');
 
     const user = await client();
     replica.verdict = () => 'expired';

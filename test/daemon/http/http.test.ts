@@ -1081,12 +1081,12 @@ t.test('HTTP: the answers of one block are written over several turns', async (t
   await Promise.all(users);
 });
 
-t.test('HTTP: an internal error returns a code and hides its cause', async (t) => {
+t.test('[FINAL-1] HTTP: a fault of the storage invites a retry, and hides its cause', async (t) => {
   const { url, replica, errors } = await world(t);
   await replica.decide([[bundleOf()]]);
   await replica.log.close();
   const answer = await ask(`${url}/v1/blocks?from=1`);
-  t.strictSame([answer.status, codeOf(answer)], [500, 'internal']);
+  t.strictSame([answer.status, codeOf(answer)], [503, 'damaged']);
   t.notMatch(JSON.stringify(answer.body), /storage/);
   t.match(String(errors[0]), /storage-closed/);
 });
