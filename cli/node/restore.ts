@@ -28,7 +28,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import { hasEverHadIssuers } from '../../daemon/access/access.ts';
 import { accessModeOf, listOpenFields } from '../../daemon/access/openness.ts';
 import { httpListenersOf, roles } from '../../daemon/access/roles.ts';
-import { TokenStore } from '../../daemon/access/tokens.ts';
+import { TokenStore, tokenSetSchema } from '../../daemon/access/tokens.ts';
 import { dataPaths, fileBytesMax, hasApp, type NodeConfig, recoveriesFile } from '../../daemon/config.ts';
 import { driverNameOf } from '../../daemon/process/project-files.ts';
 import { HighWaterMarks, isCertified, readCertifiedState } from '../../hosting/execution/certified.ts';
@@ -43,7 +43,7 @@ import { segmentFolderOf } from '../../storage/segments/folder.ts';
 import { fileNameOf } from '../../storage/segments/names.ts';
 import { isOwnAddress } from '../shared/addresses.ts';
 import { CommandError } from '../shared/errors.ts';
-import { parseJsonText, readBoundedFile, readTextFile } from '../shared/input-files.ts';
+import { parseJsonText, readBoundedFile, readTextFile, tryReadJsonFile } from '../shared/input-files.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { readNodeConfig } from '../shared/network.ts';
 import { CONFIG_FILE, createSignState, DATA_DIRECTORY, requireEmptyDirectory } from '../shared/network-files.ts';
@@ -239,7 +239,7 @@ async function restoreNode(backup: string, options: Options): Promise<void> {
       assertNoCodeFromBackup(config, (path) => isInsideDirectory(draft, join(draft, relative(directory, path))));
     lost = (await checkRestoredLog(files, source, dataDir).catch(throwUnlessForced)) ?? lost;
     await holdTokens(from, dataDir);
-    await addLaterRevocations(from, history, dataDir);
+    await applyLaterTokenChanges(from, history, dataDir);
 
     // The operator may have put the passphrase into the backup, and the restored config must not point there.
     if (passphraseFile !== null && isInsideDirectory(from, passphraseFile))
@@ -441,8 +441,11 @@ async function holdTokens(from: string, dataDir: string): Promise<void> {
   await (existsSync(file) ? tokens.hold(readBoundedFile(file, HELD_TOKENS_BYTES_MAX)) : tokens.markRestored());
 }
 
-/** [AUTH-16] A revocation can only refuse a token, so it counts from any backup, without a check of that backup. */
-async function addLaterRevocations(from: string, history: string | undefined, dataDir: string): Promise<void> {
+/**
+ * [AUTH-16] [AUTH-22] Takes the revocations of other backups, and discards the held tokens that they show as rotated.
+ * Both can only refuse a token, so they count from any backup, without a check of that backup.
+ */
+async function applyLaterTokenChanges(from: string, history: string | undefined, dataDir: string): Promise<void> {
   const series = isNumberedBackup(from) ? listNumberedBackups(dirname(from)) : [];
   const others = series.map((backup) => join(backup, DATA_DIRECTORY));
   if (history !== undefined) others.push(findBackupData(history));
@@ -454,7 +457,17 @@ async function addLaterRevocations(from: string, history: string | undefined, da
     } catch (error) {
       printNotice(`the revoked tokens in ${other} are unknown: ${errorMessageOf(error)}`);
     }
-  await new TokenStore(dataDir).addRevoked([...revoked]);
+  const tokens = new TokenStore(dataDir);
+  await tokens.addRevoked([...revoked]);
+
+  const files = others.map((other) => join(dirname(other), HELD_TOKENS_FILE));
+  const sets = files.flatMap((file) => tryReadJsonFile(file, tokenSetSchema, HELD_TOKENS_BYTES_MAX) ?? []);
+  const rotated = await tokens.discardOutdatedHeld(sets);
+  if (rotated.length > 0)
+    printNotice(
+      `These tokens were rotated after this backup, so they are not restored: ${rotated.join(', ')}. To keep their ` +
+        'grants, import a new export of another node, or restore the newest backup, with this one as --history.',
+    );
 }
 
 /** Returns the lines that tell the operator what was restored, and which blocks may be lost. */

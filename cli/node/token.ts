@@ -1,38 +1,38 @@
-// `synod node token`: creates, lists and revokes the bearer tokens of one node's HTTP API.
+// `synod node token`: creates, lists, rotates and revokes the bearer tokens of one node's HTTP API.
 //
 // The command only edits the node's files, and a running node notices the change without a restart. A
 // token is printed once and cannot be shown again. Tokens are local: no other member knows them, and they are not on
 // the chain.
 
-import { fchmodSync, fstatSync } from 'node:fs';
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { type AccessRole, roles } from '../../daemon/access/roles.ts';
-import { newestSecretOf } from '../../daemon/access/token-record.ts';
+import { endOf, newestSecretOf, secretsOf, type TokenRecord } from '../../daemon/access/token-record.ts';
 import { TOKEN_NAME, TOKENS_MAX, type TokenSet, TokenStore, tokenSetSchema } from '../../daemon/access/tokens.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import { allowHttpConfigOption } from '../shared/config-edits.ts';
 import { usageError } from '../shared/errors.ts';
 import { decodeTextStrictly, parseJsonText, readStandardInput, STANDARD_INPUT } from '../shared/input-files.ts';
-import { announceDefaultTarget, httpUrlOf, loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
+import { announceDefaultTarget, loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
 import { commandLine, formatTable, printNotice, writeJson, writeLine } from '../shared/output.ts';
-import { PRIVATE } from '../shared/output-files.ts';
-import { parseFutureTime } from '../shared/values.ts';
+import { parseDuration, parseFutureTime } from '../shared/values.ts';
 import { type AccessChoice, applyAccessChoice, closeOption, leaveOpenOption } from './anonymous-access.ts';
+import { withTokenLock } from './token-lock.ts';
+import { makeRedirectedOutputPrivate, NEW_BACKUP_NOTICE, printToken } from './token-output.ts';
+import { rotateToken } from './token-rotate.ts';
 
 type Options = { readonly json?: true };
 
 /** Room for all tokens of a node, and for over 100,000 revocations. */
-const EXPORT_BYTES_MAX = 8 << 20;
+export const EXPORT_BYTES_MAX = 8 << 20;
 
-const NEW_BACKUP_NOTICE =
-  'Make a new backup (`synod backup`), because a restore brings back only the tokens in its backup.';
+const DEFAULT_OVERLAP = '24h';
 
 export function tokenCommand() {
   const command = new Command('token')
     .summary("manage the access tokens of a node's HTTP API")
     .description(
-      "Create, list and revoke the bearer tokens of one node's HTTP API. A running node applies each change at " +
-        'once.',
+      "Create, list, rotate and revoke the bearer tokens of one node's HTTP API. A running node applies each " +
+        'change at once.',
     )
     .addHelpText(
       'after',
@@ -40,7 +40,8 @@ export function tokenCommand() {
 Run these commands as the node's user, or with sudo.
 Other synod commands read their tokens from the file that SYNOD_TOKEN_FILE names, or else from the file "tokens" in
 the directory of the node or network. Each line of that file has a URL and a token, as \`node token create\` prints them.
-Only its owner may read the file. If the output of \`create\` or \`export\` goes to a file, the command sets that mode.
+Only its owner may read the file.
+If the output of \`create\`, \`rotate\` or \`export\` goes to a file, the command sets that mode.
 
 Examples:
   $ synod node token create ops --role read >> tokens && synod why
@@ -80,10 +81,36 @@ Examples:
     .option('--json', 'print JSON')
     .action(listTokens);
 
+  addSubcommand('rotate', 'synod node token rotate shop < shop.token > new.token')
+    .summary('replace a token, and keep its client key and grant')
+    .description(
+      'Read the old token from standard input, and print a new one with the same name, roles and client key. Both ' +
+        'work during the overlap, and no issuer must sign. The old token may have expired. If it was stolen, revoke ' +
+        'it instead.',
+    )
+    .argument('<name>', 'the name of the token')
+    .addArgument(nodeArgument())
+    .addOption(
+      new Option(
+        '--overlap <time>',
+        'the old token still works for this long, such as 10m or 7d, unless it expires earlier',
+      )
+        .argParser(parseDuration)
+        .default(parseDuration(DEFAULT_OVERLAP), DEFAULT_OVERLAP),
+    )
+    .option(
+      '--until <date>',
+      'the new token expires at this time, such as 2040-01-31, or `never` (default: it gets the lifetime of the old one)',
+      (text) => (text === 'never' ? Number.POSITIVE_INFINITY : parseFutureTime(text)),
+    )
+    .option('--json', 'print JSON')
+    .action(rotateToken);
+
   addSubcommand('revoke', 'synod node token revoke shop')
     .summary('revoke a token')
     .description(
-      "Revoke a token. The node refuses the token from then on. Also have the grant of the token's client key revoked.",
+      'Revoke a token. The node refuses it from then on, and so the older and newer tokens of its rotations. Also ' +
+        "have the grant of the token's client key revoked.",
     )
     .argument('<name>', 'the name of the token')
     .addArgument(nodeArgument())
@@ -118,24 +145,16 @@ Examples:
   return command;
 }
 
-/**
- * If standard output is a file, makes it private, because a shell creates that file for everybody to read.
- * Call this before the process gives up root, because the file belongs to the caller and not to the node's user.
- */
-function makeRedirectedOutputPrivate(): void {
-  const stats = fstatSync(process.stdout.fd);
-  const self = process.geteuid?.();
-  const mayChange = self === 0 || self === stats.uid;
-  // Under a umask such as 027, the caller has chosen to share the file with one group, such as a ledger's.
-  const isPublic = (stats.mode & 0o007) !== 0;
-  if (stats.isFile() && mayChange && isPublic) fchmodSync(process.stdout.fd, PRIVATE);
-}
-
 async function exportTokens(node: string | undefined): Promise<void> {
   makeRedirectedOutputPrivate();
   const tokens = new TokenStore(loadNodeConfigAsOwner(node).dataDir);
   if (tokens.areLost) throw usageError('this node still waits for its own tokens', 'Export them at another node.');
-  await writeJson(tokens.export());
+
+  const set = tokens.export();
+  const damaged = tokens.listNames().filter((name) => !Object.hasOwn(set.tokens, name));
+  if (damaged.length > 0)
+    printNotice(`These tokens are left out, because their records are damaged: ${damaged.join(', ')}.`);
+  await writeJson(set);
 }
 
 type ImportOptions = AccessChoice & { readonly none?: true; readonly fromBackup?: readonly string[] };
@@ -166,18 +185,26 @@ async function importExport(config: NodeConfig, options: ImportOptions): Promise
         : commandLine`Give an export of another node, or name the tokens that are still valid: --from-backup ${held.map(([name]) => name)}`,
     );
 
+  await importTokenSet(config, set, options);
+}
+
+/** Adds an export to the node's tokens, after the operator's choice about anonymous access. */
+export async function importTokenSet(config: NodeConfig, set: TokenSet, options: AccessChoice): Promise<void> {
+  const tokens = new TokenStore(config.dataDir);
+  const held = [...tokens.readHeld()];
   const addsTokens = Object.keys(set.tokens).some((name) => tokens.readRecord(name) === null);
+  const before = JSON.stringify(tokens.export().tokens);
   if (addsTokens || options.close) await applyAccessChoice(config, options);
 
-  const problem = await tokens.import(set);
+  const problem = await withTokenLock(config, () => tokens.import(set));
   if (problem !== null)
-    throw usageError(`standard input is not imported: ${problem}`, 'Revoke what is in the way, and export again.');
+    throw usageError(`the export is not imported: ${problem}`, 'Revoke what is in the way, and export again.');
 
   const discarded = held
     .filter(([name, { clientKey }]) => tokens.readRecord(name)?.clientKey !== clientKey)
     .map(([name]) => name);
   if (discarded.length > 0) printNotice(`These tokens of the backup are discarded: ${discarded.join(', ')}.`);
-  if (addsTokens) printNotice(NEW_BACKUP_NOTICE);
+  if (JSON.stringify(tokens.export().tokens) !== before) printNotice(NEW_BACKUP_NOTICE);
 }
 
 async function reviveHeldTokens(config: NodeConfig, names: readonly string[], choice: AccessChoice): Promise<void> {
@@ -185,7 +212,7 @@ async function reviveHeldTokens(config: NodeConfig, names: readonly string[], ch
   const held = tokens.readHeld();
   if (names.some((name) => held.has(name)) || choice.close) await applyAccessChoice(config, choice);
 
-  const problem = await tokens.reviveHeld(names);
+  const problem = await withTokenLock(config, () => tokens.reviveHeld(names));
   if (problem !== null)
     throw usageError(
       `nothing is imported: ${problem}`,
@@ -218,7 +245,8 @@ async function createToken(
   const names = tokens.listNames();
   if (config.http === null) throw usageError('this node has no HTTP API', 'Set `http` in its config file.');
   if (!TOKEN_NAME.test(name)) throw usageError('a name has 1 to 32 characters out of a-z, 0-9 and -');
-  if (names.includes(name)) throw usageError(`the token ${name} exists`, 'Revoke it, or choose another name.');
+  if (names.includes(name))
+    throw usageError(`the token ${name} exists`, 'Rotate it, revoke it, or choose another name.');
   if (names.length >= TOKENS_MAX) throw usageError(`this node has ${TOKENS_MAX} tokens`, 'Revoke one.');
   await applyAccessChoice(config, options);
 
@@ -228,42 +256,56 @@ async function createToken(
     options.until ? new Date(options.until) : undefined,
   );
   printNotice(NEW_BACKUP_NOTICE);
-  if (options.json) return await writeJson({ name, roles: options.role, token, clientKey });
-
-  for (const url of new Set(options.role.map((role) => httpUrlOf(config, role)))) await writeLine(`${url} ${token}`);
-  printNotice('Keep the token: it cannot be shown again.');
-  if (options.role.includes('submit'))
+  await printToken(config, { name, roles: options.role, token, clientKey }, options);
+  if (!options.json && options.role.includes('submit'))
     printNotice(
       commandLine`Its client key is ${clientKey}. If the chain has issuers, ask one to grant this key, with --name ${`${config.member}-${name}`.slice(0, 32)}.`,
     );
 }
 
+/** `created` and `until` are those of the newest token. `older` has the others that still work. */
+function describeRecord(name: string, record: TokenRecord | null) {
+  if (record === null) return { name, roles: [], created: null, until: null, clientKey: null, older: [] };
+
+  const { created, until = null } = newestSecretOf(record);
+  const older = secretsOf(record)
+    .slice(0, -1)
+    .filter((secret) => endOf(secret) > Date.now())
+    .map((secret) => ({
+      created: secret.created,
+      until: Number.isFinite(endOf(secret)) ? new Date(endOf(secret)).toISOString() : null,
+    }));
+  return { name, roles: record.roles, created, until, clientKey: record.clientKey, older };
+}
+
 async function listTokens(node: string | undefined, options: Options): Promise<void> {
   const tokens = new TokenStore(loadNodeConfigAsOwner(node).dataDir);
-  const toRow = (name: string, record: ReturnType<TokenStore['readRecord']>) => {
-    const { roles = [], created = null, clientKey = null } = record ?? {};
-    const until = (record && newestSecretOf(record).until) ?? null;
-    return { name, roles, created, until, clientKey };
-  };
-  const rows = tokens.listNames().map((name) => toRow(name, tokens.readRecord(name)));
-  const held = [...tokens.readHeld()].map(([name, record]) => toRow(name, record));
+  const rows = tokens.listNames().map((name) => describeRecord(name, tokens.readRecord(name)));
+  const held = [...tokens.readHeld()].map(([name, record]) => describeRecord(name, record));
   if (options.json) return await writeJson({ tokens: rows, ...(held.length > 0 && { held }) });
 
-  const cells = [...rows, ...held].map((row) => [
-    held.includes(row) ? `${row.name} (on hold)` : row.name,
-    row.roles.join(),
-    row.created ?? 'damaged: revoke it',
-    row.until ?? '',
-    row.clientKey ?? '',
-  ]);
+  const cells = [...rows, ...held].flatMap((row) => {
+    const toCells = (label: string, { created, until }: Pick<typeof row, 'created' | 'until'>) => [
+      label,
+      row.roles.join(),
+      created ?? 'damaged: import it again, or revoke it',
+      until ?? '',
+      row.clientKey ?? '',
+    ];
+    if (held.includes(row)) return [toCells(`${row.name} (on hold)`, row)];
+
+    const label = Date.parse(row.until ?? '') <= Date.now() ? `${row.name} (expired)` : row.name;
+    return [toCells(label, row), ...row.older.map((older) => toCells(`${row.name} (older)`, older))];
+  });
   await writeLine(formatTable([['name', 'roles', 'created', 'until', 'client key'], ...cells]));
 }
 
 async function revokeToken(name: string, node: string | undefined): Promise<void> {
-  const tokens = new TokenStore(loadNodeConfigAsOwner(node).dataDir);
+  const config = loadNodeConfigAsOwner(node);
+  const tokens = new TokenStore(config.dataDir);
   announceDefaultTarget({ network: node });
   const record = tokens.readRecord(name) ?? tokens.readHeld().get(name);
-  if (!(await tokens.revoke(name)))
+  if (!(await withTokenLock(config, () => tokens.revoke(name))))
     throw usageError(`there is no token ${name}`, '`synod node token list` shows the names.');
   await writeLine(
     `${name} is revoked.${record?.roles.includes('submit') ? ` Its client key was ${record.clientKey}.` : ''}`,

@@ -10,17 +10,16 @@
 //
 // The node's own token is valid only while the node holds its ports, so over plain HTTP it needs no such proof.
 
-import { X509Certificate } from 'node:crypto';
 import { QueryConnection } from '../../client/net/conversation.ts';
 import { ANSWER_MS_MAX } from '../../client/net/deadline.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { type Bytes, fromHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { fileBytesMax, loadGenesis, type NodeConfig } from '../../daemon/config.ts';
+import { loadGenesis, type NodeConfig } from '../../daemon/config.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
 import { isOwnAddress } from './addresses.ts';
+import { findCertifiedUrl, readOwnCertificate } from './certified-url.ts';
 import { unwrapOrThrow } from './errors.ts';
-import { readTextFile } from './input-files.ts';
 import { tryInspectKeyFile } from './key-files.ts';
 
 export class LocalNode {
@@ -39,12 +38,12 @@ export class LocalNode {
 
   /** Returns the SHA-256 fingerprint of the config's certificate, or null if that file is unusable. */
   readFingerprint(): string | null {
-    const file = this.#config.http?.tls?.certFile;
-    try {
-      return file === undefined ? null : new X509Certificate(readTextFile(file, fileBytesMax)).fingerprint256;
-    } catch {
-      return null;
-    }
+    return readOwnCertificate(this.#config)?.fingerprint256 ?? null;
+  }
+
+  /** Returns the URL that `synod node token create` prints for this origin of the config. */
+  findCertifiedUrl(origin: string): string | null {
+    return findCertifiedUrl(this.#config, origin);
   }
 
   /** True if the node proves its key now. */

@@ -48,7 +48,7 @@ export const readNewKeyPassphrase = async (
 ) => (options.unencrypted ? null : requirePassphrase({ file: options.passphraseFile, purpose, isNew: true }));
 
 /** Reads a line from the terminal without showing it. */
-async function promptHidden(prompt: string): Promise<string> {
+export async function promptHidden(prompt: string, what = 'passphrase'): Promise<string> {
   announceSecretAccess();
 
   // Without an output nothing is echoed. Ctrl-C and Ctrl-D end the lines.
@@ -58,6 +58,6 @@ async function promptHidden(prompt: string): Promise<string> {
   lines.close();
   process.stderr.write('\n');
 
-  if (value === undefined) throw usageError('no passphrase was given', 'Try again.');
+  if (value === undefined) throw usageError(`no ${what} was given`, 'Try again.');
   return value;
 }

@@ -10,10 +10,11 @@ import { TOKEN } from '../../daemon/access/tokens.ts';
 import { classifySecretMode, formatMode } from '../../keys/secret-mode.ts';
 import { CommandError, usageError } from './errors.ts';
 import { readTextFile } from './input-files.ts';
+import { findLocalNode } from './local-apis.ts';
 import { commandLine } from './output.ts';
 import { PRIVATE } from './output-files.ts';
 
-const FILE_BYTES_MAX = 1 << 20;
+export const TOKEN_FILE_BYTES_MAX = 1 << 20;
 
 /** By path. A pipe can be read only once. */
 const pipedTexts = new Map<string, string>();
@@ -24,13 +25,13 @@ let hasAllowHttpFlag = false;
 function readTokenFile(path: string): string {
   const stats = statSync(path);
   if (!stats.isFile()) {
-    if (!pipedTexts.has(path)) pipedTexts.set(path, readTextFile(path, FILE_BYTES_MAX));
+    if (!pipedTexts.has(path)) pipedTexts.set(path, readTextFile(path, TOKEN_FILE_BYTES_MAX));
     return pipedTexts.get(path)!;
   }
 
   const secretMode = classifySecretMode(stats);
   if (secretMode === 'widened') chmodSync(path, PRIVATE);
-  if (secretMode !== 'exposed') return readTextFile(path, FILE_BYTES_MAX);
+  if (secretMode !== 'exposed') return readTextFile(path, TOKEN_FILE_BYTES_MAX);
   throw new CommandError({
     code: 'token-file-mode',
     sentence: `${path}: users other than its owner may read or write this file of tokens (mode ${formatMode(stats)})`,
@@ -60,6 +61,11 @@ export function findTokenInFile(
   // A probe needs no token, and so must not fail for a bad file.
   if (!file || !url.includes('/v1/')) return undefined;
 
+  // A line for a node of this machine has the name in its certificate, but commands call the config's address.
+  const { href, origin, pathname } = new URL(url);
+  const certified = findLocalNode(url)?.findCertifiedUrl(origin);
+  const routes = certified ? [href, new URL(pathname, certified).href] : [href];
+
   let found: string | undefined;
   for (const [index, line] of readTokenFile(file).split('\n').entries()) {
     const [base = '', token = '', ...rest] = line.trim().split(/\s+/);
@@ -69,17 +75,21 @@ export function findTokenInFile(
         `${file}, line ${index + 1}: a URL and a token are required`,
         '`synod node token create` prints such a line.',
       );
-    if (new URL(url).href.startsWith(`${new URL(base).href.replace(/\/+$/, '')}/v1/`)) found = token.toLowerCase();
+    const prefix = `${new URL(base).href.replace(/\/+$/, '')}/v1/`;
+    if (routes.some((route) => route.startsWith(prefix))) found = token.toLowerCase();
   }
   return found;
 }
 
+/** Returns each token of a text once, whatever stands around it. */
+export function listTokensInText(text: string): string[] {
+  const words = text.toLowerCase().split(/[^\w-]+/);
+  return [...new Set(words.filter((word) => TOKEN.test(word)))];
+}
+
 /** Returns the only token of a file, whatever stands around it. Of several tokens, returns the one for this route. */
 export function readSingleToken(file: string, url: string): string {
-  const words = readTokenFile(file)
-    .toLowerCase()
-    .split(/[^\w-]+/);
-  const tokens = [...new Set(words.filter((word) => TOKEN.test(word)))];
+  const tokens = listTokensInText(readTokenFile(file));
   if (tokens.length === 0) throw usageError(`${file} holds no token`, 'Save the output of `synod node token create`.');
 
   const token = tokens.length === 1 ? tokens[0] : findTokenInFile(url, file);

@@ -101,6 +101,8 @@ export type TokenCheck =
 export const describeExpiry = ({ name, expiredAt }: Pick<ExpiredToken, 'name' | 'expiredAt'>): string =>
   `token ${name} expired at ${new Date(expiredAt).toISOString().replace(/\.\d+/, '')}`;
 
+export const tokenFolderOf = (dataDir: string): string => join(dataDir, 'tokens');
+
 const generateToken = (name: string): string => `synod_${name}_${toHex(randomBytes(32))}`;
 
 /** Stands for the unknown id of a damaged record. Its revocation ends no token, but shows that the file was removed. */
@@ -139,7 +141,7 @@ export class TokenStore {
   readonly #seenRecords = new Map<string, TokenRecord>();
 
   constructor(dataDir: string, ownToken?: string) {
-    this.#directory = join(dataDir, 'tokens');
+    this.#directory = tokenFolderOf(dataDir);
     if (ownToken !== undefined) this.replaceOwnToken(ownToken);
   }
 

@@ -41,6 +41,7 @@ const lines: Readonly<Record<string, readonly string[]>> = {
   'node token list': [],
   'node token export': [],
   'node token import': ['--none'],
+  'node token rotate': ['ops'],
   'node token revoke': ['ops'],
   'app check': ['app.js', '--replay', 'net.chain'],
   'app set-aside': [],
@@ -127,8 +128,11 @@ t.test('every command looks in the current folder, and says so if no network is 
 });
 
 t.test('a command that cannot be undone names its default', async (t) => {
-  const names = `keys generate, node token create, node token revoke, submit, grant add, grant revoke, grant submit,
-    change sign, change submit, node repair, node convert-log, recover freeze, recover accept, start`.split(/,\s+/);
+  const names =
+    `keys generate, node token create, node token rotate, node token revoke, submit, grant add, grant revoke,
+    grant submit, change sign, change submit, node repair, node convert-log, recover freeze, recover accept, start`.split(
+      /,\s+/,
+    );
   // The line comes first, whether or not the command then succeeds. With damaged epoch proofs, none waits for a peer.
   const copy = at('copy');
   cpSync(node, copy, { recursive: true });
