@@ -84,7 +84,7 @@ export class Access {
   readonly #replica: ReplicaPort;
   readonly #epochs: EpochChain;
   readonly #namedKeys: ReadonlySet<string>;
-  #tokens: TokenStore;
+  readonly #tokens: TokenStore;
   /** The members' keys of all epochs before this one, in hex. */
   #formerMembers: { readonly epoch: Epoch; readonly keys: ReadonlySet<string> } | undefined;
   /** The result of `hasEverHadIssuers` at this last epoch. Every frame of a stream needs it. */
@@ -112,16 +112,11 @@ export class Access {
 
   /** From now on, the earlier token of the commands in the node's folder is unknown. */
   replaceOwnToken(token: string): void {
-    this.#tokens = new TokenStore(this.#config.dataDir, token);
+    this.#tokens.replaceOwnToken(token);
   }
 
   close(): void {
     this.#watcher?.close();
-  }
-
-  /** The earlier token of the commands stops working at once. */
-  replaceOwnToken(token: string): void {
-    this.#tokens.replaceOwnToken(token);
   }
 
   get #settingsInFile(): AccessSettings {

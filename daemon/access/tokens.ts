@@ -77,6 +77,10 @@ export interface TokenHolder {
   deriveSecretKey(): SecretKey;
 }
 
+export interface NewestToken extends Pick<TokenHolder, 'name' | 'roles' | 'clientKey'> {
+  readonly until: string | undefined;
+}
+
 /** A token that the node has issued, and whose time is over. Only its holder can show it. */
 export interface ExpiredToken {
   readonly status: 'expired';
@@ -195,13 +199,13 @@ export class TokenStore {
     return record?.clientKey === clientKey && secretsOf(record).some((secret) => endOf(secret) > Date.now());
   }
 
-  /** Returns the end of each name's newest token, if it has one, in ms. The earliest comes first, and may be past. */
-  listEnds(): { name: string; endsAt: number }[] {
-    const ends = this.listNames().flatMap((name) => {
+  /** Describes the newest token of each intact record, also if it has expired. The end of an overlap does not show. */
+  listNewest(): NewestToken[] {
+    return this.listNames().flatMap((name) => {
       const record = this.#readUnrevoked(name);
-      return record === null ? [] : { name, endsAt: endOf(newestSecretOf(record)) };
+      if (record === null) return [];
+      return { name, roles: record.roles, clientKey: record.clientKey, until: newestSecretOf(record).until };
     });
-    return ends.filter(({ endsAt }) => Number.isFinite(endsAt)).sort((a, b) => a.endsAt - b.endsAt);
   }
 
   listNames(): string[] {

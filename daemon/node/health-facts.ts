@@ -91,10 +91,7 @@ function createExpirySource({ dataDir, clients, member }: NodeConfig, { replica,
   const store = new TokenStore(dataDir);
   const ofClients = Object.entries(clients).map(([name, key]) => [`client ${name}`, key] as const);
   return () => {
-    const tokens = store.listNames().flatMap((name) => {
-      const record = store.readRecord(name);
-      return record === null ? [] : { ...record, name };
-    });
+    const tokens = store.listNewest();
     // A member needs no grant, but may still have the one with which it caught up.
     const isMember = replica.self < replica.document.members.length;
     const keys = isMember ? ofClients : [...ofClients, [`node ${member}`, toHex(nodeKey().publicKey)] as const];

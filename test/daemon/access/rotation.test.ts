@@ -56,16 +56,17 @@ t.test('[AUTH-21] an expired token can be rotated, and stays expired', async (t)
   const expiredAt = Date.now() - 1;
   const { token: first, clientKey } = await tokens.create('shop', ['submit'], new Date(expiredAt));
   t.has(tokens.check(first), { status: 'expired', name: 'shop', expiredAt, isReplaced: false });
-  t.strictSame(tokens.listEnds(), [{ name: 'shop', endsAt: expiredAt }]);
+  const listEnds = () => tokens.listNewest().map(({ until }) => until && Date.parse(until));
+  t.strictSame(listEnds(), [expiredAt]);
 
   const endsAt = Date.now() + 9 * HOUR;
   const second = await rotate(tokens, first, HOUR, endsAt);
   t.has(tokens.check(first), { status: 'expired', expiredAt, isReplaced: true });
   t.has(tokens.authenticate(second), { clientKey });
-  t.strictSame(tokens.listEnds(), [{ name: 'shop', endsAt }]);
+  t.strictSame(listEnds(), [endsAt]);
 
   await rotate(tokens, second);
-  t.strictSame(tokens.listEnds(), [], 'the end of an overlap is none to warn of');
+  t.strictSame(listEnds(), [undefined], 'the end of an overlap is none to warn of');
 });
 
 t.test(
