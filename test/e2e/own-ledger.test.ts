@@ -2,8 +2,7 @@
 // lying primary and a change of members. Their generated clients also read every answer of openapi.test.ts.
 // Suite: release, alone.
 
-import { spawnSync } from 'node:child_process';
-import { createPrivateKey, randomInt, sign } from 'node:crypto';
+import { randomInt } from 'node:crypto';
 import { cpSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
@@ -11,27 +10,28 @@ import { modulePath, projectPath } from '../../daemon/process/project-files.ts';
 import { Random } from '../../lab/sim/random.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet, freePort } from '../support/hosts/epoch-net.ts';
-import { needs } from '../support/ledgers/programs.ts';
+import {
+  BUILDS,
+  buildLedgers,
+  GO_ENVIRONMENT,
+  LEDGERS,
+  languages,
+  python,
+  signPayment,
+  whyNoLedgers as skip,
+} from '../support/ledgers/example-ledgers.ts';
 import { Program, programPath, synod } from '../support/program.ts';
 import { readAll } from '../support/sockets/delivery.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
 
-const BUILDS = ['go -C go generate && go -C go build', 'mvn -q -f java package'];
 const PAYMENTS_PER_ROUND = 5;
-const python = ['python3', '/usr/bin/python3'].find(
-  (name) => spawnSync(name, ['-c', 'import cryptography']).status === 0,
-);
-/** Each ledger's program also sends the payments of the user with its name. */
-const LEDGERS = { python: `${python} python/ledger.py`, go: 'go/ledger', java: "java -cp 'java/target/*' Ledger" };
-const languages = ['python', 'go', 'java'] as const;
-const skip = needs('go').skip || needs('mvn').skip || (!python && 'python3 with cryptography is not on the PATH');
 
 const root = testdir(t);
 const cwd = join(root, 'apps/examples/own-ledger');
 const begin = (command: string, input = '') =>
-  new Program(['-c', command], { executable: 'sh', cwd, input, env: { CGO_ENABLED: '0', GOFLAGS: '-buildvcs=false' } });
+  new Program(['-c', command], { executable: 'sh', cwd, input, env: GO_ENVIRONMENT });
 
 async function outputOf(command: string, input = ''): Promise<string> {
   const { code, stdout, stderr } = await begin(command, input).ended;
@@ -39,12 +39,7 @@ async function outputOf(command: string, input = ''): Promise<string> {
   return stdout;
 }
 
-function signed(signer: string, payment: string): string {
-  const seed = readFileSync(join(cwd, `${signer}.key`));
-  const der = Buffer.concat([Buffer.from('302e020100300506032b657004220420', 'hex'), seed]); // RFC 8410
-  const key = createPrivateKey({ key: der, format: 'der', type: 'pkcs8' });
-  return `${payment} ${sign(null, Buffer.from(`own-ledger ${payment}`), key).toString('hex')}`;
-}
+const signed = (signer: string, payment: string): string => signPayment(cwd, signer, payment);
 
 /** Returns the balances, the payments and the position in a ledger's database, as JSON. */
 async function stateOf(language: string): Promise<string> {
@@ -55,12 +50,8 @@ print(json.dumps([sorted(db.execute(f'SELECT {what}')) for what in ['name, balan
 }
 
 t.test("the lesson's commands build the ledgers", { skip, timeout: 0 }, async (t) => {
-  const isSource = (path: string) =>
-    !/\/own-ledger\/(net|observer|\.venv|accounts|java\/target|\w+\.(key|db))/.test(path);
-  for (const path of ['apps/examples/own-ledger', 'docs/reference/openapi.json'])
-    cpSync(projectPath(path), join(root, path), { recursive: true, filter: isSource });
   for (const command of BUILDS) t.match(readFileSync(projectPath('docs/learn/own-ledger.md'), 'utf8'), command);
-  await Promise.all(BUILDS.map((command) => outputOf(command)));
+  await buildLedgers(root);
 });
 
 t.test('the generated clients read every JSON answer', { skip, timeout: 0 }, async (t) => {
@@ -99,7 +90,7 @@ t.test('three ledgers stay equal, and each acknowledged payment counts once', { 
   for (const name of languages) await net.nodes.get(name)?.printed('observing');
 
   const paid: string[] = [];
-  /** Each user pays the shop, while the trouble happens. */
+  /** Each ledger's program sends the payments of the user with its name to the shop, while the trouble happens. */
   const round = async (trouble: () => Promise<unknown>) => {
     const senders = languages.map((name) => {
       for (let i = 0; i < PAYMENTS_PER_ROUND; i++) paid.push(signed(name, `${name} ${paid.length} shop 1`));

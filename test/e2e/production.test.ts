@@ -17,7 +17,14 @@ if (!skip) enterOwnNetwork();
 t.setTimeout(0);
 
 const PASSPHRASE = 'unused, because the lesson has no encrypted key';
-const EXAMPLE_FILES = ['python/ledger.py', 'python/production.py', 'schema.sql', 'wallet.py', 'ledger@.service'];
+const EXAMPLE_FILES = [
+  'python/ledger.py',
+  'python/nodes.py',
+  'python/production.py',
+  'schema.sql',
+  'wallet.py',
+  'ledger@.service',
+];
 
 const page = readFileSync(projectPath('docs/learn/production.md'), 'utf8');
 const blocks = [...page.matchAll(/```sh\n(.*?)```(?:\n\n```text\n(.*?)```)?/gs)].map(([, commands = '', output]) => ({

@@ -6,6 +6,12 @@ import { Program } from '../program.ts';
 export interface Namespaces {
   /** Returns the command that runs a program on the host 10.0.0.(index + 1). */
   through(index: number): string[];
+  /** Drops all packets from and to this host. No side gets an error or a reset. */
+  cutOff(index: number): void;
+  /** Drops the packets between two hosts in the same way. Only one pair can be separated at a time. */
+  separate(one: number, other: number): void;
+  /** Ends both kinds of cut for this host. */
+  reconnect(index: number): void;
   close(): void;
 }
 
@@ -29,6 +35,13 @@ export async function namespaces(count: number): Promise<Namespaces | null> {
   }
   return {
     through: (index) => enter(hosts[index]!),
+    cutOff: (index) => void ip(hub, `link set to${index + 1} nomaster`),
+    // A bridge passes nothing from one isolated port to another.
+    separate: (...pair) =>
+      void ip(hub, ...pair.map((index) => `link set to${index + 1} type bridge_slave isolated on`)),
+    reconnect(index) {
+      ip(hub, `link set to${index + 1} master hub`, `link set to${index + 1} type bridge_slave isolated off`);
+    },
     close() {
       for (const holder of [hub, ...hosts]) holder.kill();
     },

@@ -1,4 +1,5 @@
 // A ledger that synod orders. docs/learn/own-ledger.md explains it.
+// SYNOD_TOKEN can hold a token, and SSL_CERT_FILE can name a private CA.
 package main
 
 //go:generate go tool oapi-codegen -package api -generate types,client -o api/client.go ../../../../docs/reference/openapi.json
@@ -9,16 +10,13 @@ import (
 	"crypto/ed25519"
 	"database/sql"
 	"encoding/hex"
-	"encoding/json"
 	"fmt"
 	"log"
-	"math/rand"
 	"net/http"
 	"os"
 	"regexp"
 	"strconv"
 	"strings"
-	"time"
 
 	"ledger/api"
 	_ "modernc.org/sqlite"
@@ -33,26 +31,15 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func node(url string) *api.ClientWithResponses {
-	return must(api.NewClientWithResponses(url, api.WithHTTPClient(&http.Client{Timeout: 30 * time.Second})))
-}
-
 // submit sends the same bytes until some node says that they are ordered. It returns their height.
-func submit(urls []string, data []byte) int64 {
+func submit(nodes nodeList, data []byte) int64 {
 	timeout := int64(5000)
 	body := api.Submission{Encoding: "hex", Transactions: []string{hex.EncodeToString(data)}}
-	for ; ; time.Sleep(time.Second) {
-		client := node(urls[rand.Intn(len(urls))])
-		answer, err := client.PostTransactionsWithResponse(context.Background(), &api.PostTransactionsParams{Timeout: &timeout}, body)
-		if err == nil && answer.JSON200 != nil {
-			return *answer.JSON200.Height
-		}
-		var refusal api.Error
-		if err == nil && json.Unmarshal(answer.Body, &refusal) == nil && refusal.Error.Retryable != nil && !*refusal.Error.Retryable {
-			log.Fatal(string(answer.Body))
-		}
-		log.Print("not ordered yet; sending again")
-	}
+	var answer api.Submitted
+	nodes.call(&answer, func(node *api.Client) (*http.Response, error) {
+		return node.PostTransactions(context.Background(), &api.PostTransactionsParams{Timeout: &timeout}, body)
+	})
+	return *answer.Height
 }
 
 // apply applies a payment. Anybody can have any bytes ordered, so all other bytes are ignored.
@@ -83,45 +70,42 @@ func apply(tx *sql.Tx, data []byte) {
 	fmt.Println(outcome, payment)
 }
 
-func run(url, path string) {
+func run(nodes nodeList, path string) {
 	db := must(sql.Open("sqlite", path+"?_pragma=busy_timeout(5000)"))
 	must(db.Exec(string(must(os.ReadFile("schema.sql")))))
 	for line := range strings.Lines(string(must(os.ReadFile("accounts.txt")))) {
 		words := strings.Fields(line)
 		must(db.Exec("INSERT OR IGNORE INTO accounts VALUES (?, ?, ?)", words[0], words[1], words[2]))
 	}
-	for member := node(url); ; {
+	for {
 		var position string
 		must(0, db.QueryRow("SELECT position FROM reader").Scan(&position))
-		answer, err := member.DeliverWithResponse(context.Background(), &api.DeliverParams{After: &position})
-		if err == nil && answer.StatusCode()/100 == 4 {
-			log.Fatal(string(answer.Body))
-		}
-		if err != nil || answer.JSON200 == nil || !answer.JSON200.Current {
-			log.Print("the node is away, cut off or behind")
-		}
-		if err != nil || answer.JSON200 == nil {
-			time.Sleep(time.Second)
-			continue
+		var page api.Delivery
+		nodes.call(&page, func(node *api.Client) (*http.Response, error) {
+			return node.Deliver(context.Background(), &api.DeliverParams{After: &position})
+		})
+		if !page.Current {
+			log.Print("a node is cut off or behind")
 		}
 		tx := must(db.Begin()) // The balances, the used ids and the position change together, or not at all.
-		for _, transaction := range answer.JSON200.Transactions {
+		for _, transaction := range page.Transactions {
 			apply(tx, transaction.Data)
 		}
-		must(tx.Exec("UPDATE reader SET position = ?", answer.JSON200.Next))
+		must(tx.Exec("UPDATE reader SET position = ?", page.Next))
 		must(0, tx.Commit())
 	}
 }
 
 func main() {
 	switch args := os.Args[1:]; {
-	case len(args) == 3 && args[0] == "run":
-		run(args[1], args[2])
+	case len(args) > 2 && args[0] == "run":
+		run(connect(args[1:len(args)-1]), args[len(args)-1])
 	case len(args) > 1 && args[0] == "send":
+		nodes := connect(args[1:])
 		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-			fmt.Println("ordered in block", submit(args[1:], lines.Bytes()))
+			fmt.Println("ordered in block", submit(nodes, lines.Bytes()))
 		}
 	default:
-		log.Fatal("usage: ledger run URL DATABASE, or ledger send URL... < PAYMENTS")
+		log.Fatal("usage: ledger run URL... DATABASE, or ledger send URL... < PAYMENTS")
 	}
 }

@@ -1,48 +1,27 @@
 """A ledger that synod orders. docs/learn/own-ledger.md explains it.
 
-    python3 python/ledger.py run URL DATABASE  applies the log, as the node at URL delivers it
-    python3 python/ledger.py send URL...       submits each line of standard input
+    python3 python/ledger.py run URL... DATABASE  applies the log, as the nodes at the URLs deliver it
+    python3 python/ledger.py send URL...          submits each line of standard input
+
+SYNOD_TOKEN can hold a token, and SSL_CERT_FILE can name a private CA.
 """
 import base64
-import http.client
-import json
-import random
 import re
 import sqlite3
 import sys
-import time
 from pathlib import Path
-from urllib.error import HTTPError
-from urllib.request import Request, urlopen
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
+from nodes import Nodes
+
 PAYMENT = re.compile(r'(([a-z]{1,32}) ([a-z0-9-]{1,64}) ([a-z]{1,32}) ([0-9]{1,9})) ([0-9a-f]{128})')
 
 
-def call(url, data=None, headers=None):
-    """Returns the status and the JSON of the answer. The status is 0 if no answer has come."""
-    try:
-        try:
-            answer = urlopen(Request(url, data, headers or {'content-type': 'application/octet-stream'}), timeout=30)
-        except HTTPError as error:
-            answer = error
-        return answer.status, json.load(answer)
-    except (OSError, ValueError, http.client.HTTPException) as error:
-        return 0, {'cause': str(error)}
-
-
-def submit(urls, data):
+def submit(nodes, data):
     """Sends the same bytes until some node says that they are ordered. Returns their height."""
-    while True:
-        status, answer = call(f'{random.choice(urls)}/v1/transactions?receipts=none&timeout=5000', data)
-        if status == 200:
-            return answer['height']
-        if 'error' in answer and not answer['error']['retryable']:
-            sys.exit(answer['error'])
-        print('not ordered yet; sending again', file=sys.stderr)
-        time.sleep(1)
+    return nodes.call('/v1/transactions?receipts=none', {'encoding': 'hex', 'transactions': [data.hex()]})['height']
 
 
 def apply(db, data, ledger='own-ledger'):
@@ -79,18 +58,13 @@ def open_database(path):
     return db
 
 
-def run(url, path):
+def run(nodes, path):
     db = open_database(path)
     while True:
         [position] = db.execute('SELECT position FROM reader').fetchone()
-        status, page = call(f'{url}/v1/deliver?after={position}')
-        if 400 <= status < 500:
-            sys.exit(page['error'])
-        if status != 200 or not page['current']:
-            print('the node is away, cut off or behind', file=sys.stderr)
-        if status != 200:
-            time.sleep(1)
-            continue
+        page = nodes.call(f'/v1/deliver?after={position}')
+        if not page['current']:
+            print('a node is cut off or behind', file=sys.stderr)
         with db:  # The balances, the used ids and the position change together, or not at all.
             for transaction in page['transactions']:
                 apply(db, base64.b64decode(transaction['data']))
@@ -99,10 +73,11 @@ def run(url, path):
 
 if __name__ == '__main__':
     match sys.argv[1:]:
-        case ['run', url, path]:
-            run(url, path)
+        case ['run', *urls, path] if urls:
+            run(Nodes(urls), path)
         case ['send', *urls] if urls:
+            nodes = Nodes(urls)
             for line in sys.stdin:
-                print('ordered in block', submit(urls, line.strip().encode()), flush=True)
+                print('ordered in block', submit(nodes, line.strip().encode()), flush=True)
         case _:
             sys.exit(__doc__)

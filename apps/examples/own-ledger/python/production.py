@@ -5,24 +5,25 @@
     production.py run LEDGER-COPY    applies the log to data/LEDGER-COPY.db
     production.py check LEDGER-COPY  says which copies agree with this one; the exit code is 1 if any differs
 
-The file LEDGER.token has the node's URL and a token. SSL_CERT_FILE can name a private CA.
+The file LEDGER.token has a line "URL TOKEN" for each node. SSL_CERT_FILE can name a private CA.
 """
 import base64
 import hashlib
 import itertools
-import json
 import os
 import re
 import sqlite3
 import sys
 import time
 from pathlib import Path
+from threading import Thread
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-from ledger import apply, call, open_database
+from ledger import apply, open_database
+from nodes import Nodes
 
 BATCH_SIZE = 250
 TRANSACTIONS_PER_HASH = 100
@@ -40,38 +41,27 @@ def ledger_of(copy):
     return copy.rpartition('-')[0]
 
 
-def request(ledger, path, body=None):
-    """Returns the JSON of a 200, or None if the caller should retry. A final error ends the program with code 2."""
-    url, token = Path(f'{ledger}.token').read_text().split()
-    headers = {'authorization': f'Bearer {token}', 'content-type': 'application/json'}
-    status, answer = call(url + path, body, headers)
-    if status == 200:
-        return answer
+def connect(ledger):
+    """Returns the nodes of the ledger's file. Each request reads its token anew, so a new token needs no restart."""
+    def read_tokens():
+        return dict(line.split() for line in Path(f'{ledger}.token').read_text().splitlines() if line.strip())
 
-    print(url, status, answer, file=sys.stderr)
-    # Only the errors of a submission have `retryable`. A reader goes by the status.
-    is_retryable = answer.get('error', {}).get('retryable', status == 408 or not 400 <= status < 500)
-    if not is_retryable:
-        sys.exit(2)
-    time.sleep(1)
-    return None
+    return Nodes(read_tokens() or sys.exit(f'{ledger}.token is empty'), lambda url: read_tokens()[url])
 
 
-def try_submit(ledger, lines):
-    """Returns the positions of the lines, or None if the caller should send the same lines again."""
+def submit(nodes, lines):
+    """Sends the same batch until some node says that it is ordered. Returns the positions of the lines."""
     batch = {'encoding': 'base64', 'transactions': [base64.b64encode(line.encode()).decode() for line in lines]}
-    answer = request(ledger, '/v1/transactions?receipts=none&timeout=20000', json.dumps(batch).encode())
+    answer = nodes.call('/v1/transactions?receipts=none', batch, wait_seconds=20)
     # A node that is short of memory leaves the positions out, but the batch is ordered.
-    return answer and answer.get('positions', ['ordered'] * len(lines))
+    return answer.get('positions', ['ordered'] * len(lines))
 
 
 def send(ledger):
+    nodes = connect(ledger)
     lines = filter(None, map(str.strip, sys.stdin))
     while batch := list(itertools.islice(lines, BATCH_SIZE)):
-        positions = None
-        while positions is None:
-            positions = try_submit(ledger, batch)
-        print(*positions, sep='\n', flush=True)
+        print(*submit(nodes, batch), sep='\n', flush=True)
 
 
 def apply_and_hash(db, ledger, payment, position):
@@ -114,15 +104,15 @@ def record_report(db, copies, report):
     db.execute('REPLACE INTO reports VALUES (?, ?, ?)', [copy, int(count), hash])
 
 
-def maybe_report(db, copy):
-    """Submits the newest saved hash, unless the log has that report. The next call repeats a lost report."""
-    count, hash = db.execute('SELECT count, hash FROM hashes ORDER BY count DESC').fetchone() or (0, '')
-    if count <= reported_count(db, copy):
-        return
-
-    report = f'hash:{copy} {count} {hash}'
-    key = Ed25519PrivateKey.from_private_bytes(Path(f'{copy}.key').read_bytes())
-    try_submit(ledger_of(copy), [f'{report} {key.sign(report.encode()).hex()}'])
+def report_hashes(nodes, copy, key):
+    """Submits the newest saved hash every few seconds, unless the log has that report."""
+    db = sqlite3.connect(f'data/{copy}.db', timeout=60)
+    while True:
+        count, hash = db.execute('SELECT count, hash FROM hashes ORDER BY count DESC LIMIT 1').fetchone() or (0, '')
+        if count > reported_count(db, copy):
+            report = f'hash:{copy} {count} {hash}'
+            submit(nodes, [f'{report} {key.sign(report.encode()).hex()}'])
+        time.sleep(SECONDS_BETWEEN_REPORTS)
 
 
 def apply_page(db, ledger, page):
@@ -141,21 +131,19 @@ def run(copy):
     ledger = ledger_of(copy)
     db = open_database(f'data/{copy}.db')
     db.executescript(TABLES)
-    next_report = time.monotonic()
+    nodes = connect(ledger)
+
+    # The reports have their own thread and connections, so that a waiting report never delays a payment.
+    key = Ed25519PrivateKey.from_private_bytes(Path(f'{copy}.key').read_bytes())
+    Thread(target=report_hashes, args=[connect(ledger), copy, key], daemon=True).start()
 
     while True:
         [position] = db.execute('SELECT position FROM reader').fetchone()
-        page = request(ledger, f'/v1/deliver?after={position}')
-        if page is None:
-            continue
+        page = nodes.call(f'/v1/deliver?after={position}')
+        if not page['current']:
+            print('a node is cut off or behind', file=sys.stderr)
         with db:  # The state, the hashes and the position change together, or not at all.
             apply_page(db, ledger, page)
-
-        if not page['current']:
-            print('the node is cut off or behind', file=sys.stderr)
-        elif time.monotonic() >= next_report:
-            maybe_report(db, copy)
-            next_report = time.monotonic() + SECONDS_BETWEEN_REPORTS
 
 
 def check(copy):

@@ -6,31 +6,21 @@ import java.security.spec.X509EncodedKeySpec;
 import java.sql.*;
 import java.util.*;
 import java.util.regex.Pattern;
-import org.openapitools.client.*;
-import org.openapitools.client.api.TransactionsApi;
 import org.openapitools.client.model.Submission;
 
-/** A ledger that synod orders. docs/learn/own-ledger.md explains it. */
+/**
+ * A ledger that synod orders. docs/learn/own-ledger.md explains it.
+ * SYNOD_TOKEN can hold a token, and SSL_CERT_FILE can name a private CA.
+ */
 public class Ledger {
   static final Pattern PAYMENT = Pattern.compile("(([a-z]{1,32}) ([a-z0-9-]{1,64}) ([a-z]{1,32}) ([0-9]{1,9})) ([0-9a-f]{128})");
   static final HexFormat HEX = HexFormat.of();
-  static final ApiClient CLIENT = new ApiClient().setReadTimeout(30_000);
   static Connection db;
 
   /** Sends the same bytes until some node says that they are ordered. Returns their height. */
-  static long submit(List<String> urls, byte[] data) throws Exception {
+  static long submit(Nodes nodes, byte[] data) throws Exception {
     var body = new Submission().encoding(Submission.EncodingEnum.HEX).addTransactionsItem(HEX.formatHex(data));
-    for (; ; Thread.sleep(1000)) {
-      try {
-        var node = new TransactionsApi(CLIENT.setBasePath(urls.get(new Random().nextInt(urls.size()))));
-        var answer = node.postTransactions(body).timeout(5000L).receipts("none").executeWithHttpInfo();
-        if (answer.getStatusCode() == 200) return answer.getData().getHeight();
-      } catch (ApiException error) {
-        var text = Objects.toString(error.getResponseBody());
-        if (text.startsWith("{") && !org.openapitools.client.model.Error.fromJson(text).getError().getRetryable()) throw error;
-      }
-      System.err.println("not ordered yet; sending again");
-    }
+    return nodes.call(node -> node.postTransactions(body).timeout(5000L).receipts("none").execute()).getHeight();
   }
 
   /** Runs a statement, and returns its first value. Returns null if there is none. */
@@ -75,32 +65,29 @@ public class Ledger {
     System.out.println(outcome + " " + payment);
   }
 
-  static void run(String url, String path) throws Exception {
+  static void run(Nodes nodes, String path) throws Exception {
     db = DriverManager.getConnection("jdbc:sqlite:" + path);
     for (var statement : Files.readString(Path.of("schema.sql")).strip().split(";")) sql(statement);
     for (var line : Files.readAllLines(Path.of("accounts.txt")))
       sql("INSERT OR IGNORE INTO accounts VALUES (?, ?, ?)", (Object[]) line.split(" "));
     db.setAutoCommit(false);
-    for (var member = new TransactionsApi(CLIENT.setBasePath(url)); ; ) {
-      try {
-        var page = member.deliver().after(sql("SELECT position FROM reader")).execute();
-        if (!page.getCurrent()) System.err.println("the node is cut off or behind");
-        for (var transaction : page.getTransactions()) apply(transaction.getData());
-        sql("UPDATE reader SET position = ?", page.getNext());
-        db.commit(); // The balances, the used ids and the position change together, or not at all.
-      } catch (ApiException error) {
-        if (error.getCode() / 100 == 4) throw error;
-        System.err.println("the node is away");
-        Thread.sleep(1000);
-      }
+    while (true) {
+      var position = sql("SELECT position FROM reader");
+      var page = nodes.call(node -> node.deliver().after(position).execute());
+      if (!page.getCurrent()) System.err.println("a node is cut off or behind");
+      for (var transaction : page.getTransactions()) apply(transaction.getData());
+      sql("UPDATE reader SET position = ?", page.getNext());
+      db.commit(); // The balances, the used ids and the position change together, or not at all.
     }
   }
 
   public static void main(String[] args) throws Exception {
-    if (args.length == 3 && args[0].equals("run")) run(args[1], args[2]);
+    int last = args.length - 1;
+    if (args.length > 2 && args[0].equals("run")) run(new Nodes(List.of(args).subList(1, last)), args[last]);
     if (args.length < 2 || !args[0].equals("send"))
-      throw new IllegalArgumentException("usage: Ledger run URL DATABASE, or Ledger send URL... < PAYMENTS");
+      throw new IllegalArgumentException("usage: Ledger run URL... DATABASE, or Ledger send URL... < PAYMENTS");
+    var nodes = new Nodes(List.of(args).subList(1, args.length));
     for (var lines = new Scanner(System.in); lines.hasNextLine(); )
-      System.out.println("ordered in block " + submit(List.of(args).subList(1, args.length), lines.nextLine().getBytes(ISO_8859_1)));
+      System.out.println("ordered in block " + submit(nodes, lines.nextLine().getBytes(ISO_8859_1)));
   }
 }
