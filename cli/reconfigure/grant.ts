@@ -5,6 +5,9 @@
 // issuer's key can stay offline; anybody can submit the file. Each such transaction needs a higher serial number than
 // the issuer's last one, so an old file cannot undo a later revocation. A grant expires by the time in the blocks, and
 // not by the clock of this host.
+//
+// A transaction names one client (GRANT-4). For several clients, such as a ledger and its observer, the command opens
+// the issuer's key once, and signs one transaction for each, with consecutive serial numbers.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Command } from 'commander';
@@ -24,7 +27,7 @@ import { CommandError, usageError } from '../shared/errors.ts';
 import { fromCheckedHex, readJsonFile, tryReadJsonFile } from '../shared/input-files.ts';
 import { openSigningKey, resolvePublicKey, signWithOption } from '../shared/key-files.ts';
 import { announceDefaultTarget, findEndpoints, findNetwork, type Network, networkCommand } from '../shared/network.ts';
-import { type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
+import { collectValues, type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
 import { formatTable, printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { type OutputKind, overwriteOption, PUBLIC, planOutput } from '../shared/output-files.ts';
 import {
@@ -40,10 +43,17 @@ import { describeRemainingRights } from './leavers.ts';
 import { parseName } from './member.ts';
 
 const POLL_MS = 100;
+const CLIENTS_MAX = 32;
+/** Room for the transactions of that many clients. */
 const FILE_BYTES_MAX = 1 << 14;
 
 /** The file has no readable field. Another field is refused, because the issuer has not signed it. */
-const fileSchema = z.strictObject({ grant: hexBytes });
+const fileSchema = z.strictObject({ grant: z.union([hexBytes, z.array(hexBytes).min(1).max(CLIENTS_MAX)]) });
+
+interface SignedGrant {
+  readonly transaction: Bytes;
+  readonly change: Omit<Grant, 'issuer'>;
+}
 
 const GRANT_FILE: OutputKind = {
   name: 'a grant file',
@@ -55,33 +65,35 @@ const define = (name: string) =>
 
 const defineSigning = (name: string) =>
   define(name)
-    .argument('<client>', "the client's key file, or its public key in hex")
+    .argument('<clients...>', `each client's key file, or its public key in hex; at most ${CLIENTS_MAX}`)
     .requiredOption('--key <file>', "the issuer's key file, which signs this change of the allowlist")
     .addOption(passphraseFileOption())
     .addOption(signWithOption())
     .option(
       '--serial <number>',
-      'a sequence number that prevents replays; it must be higher than the last one that this issuer used ' +
-        '(default: the current time in milliseconds)',
+      'a sequence number that prevents replays; it must be higher than the last one that this issuer used, ' +
+        'and each further client takes the next number (default: the current time in milliseconds)',
       integerParser(1),
     )
     .option(
       '--out <file>',
-      'do not submit: write the signed transaction to this new file, for `synod grant submit`; this works offline',
+      'do not submit: write the signed change to this new file, for `synod grant submit`; this works offline',
     )
     .addOption(overwriteOption(GRANT_FILE));
 
 const defineAdd = () =>
   defineSigning('add')
-    .summary('put a client on the allowlist')
+    .summary('put clients on the allowlist')
     .description(
-      'Put a client on the allowlist, so that it may submit transactions and read blocks. If the issuer has ' +
-        "already listed the client, the client's --name, --share and --until are replaced. The change is submitted at once, " +
+      'Put clients on the allowlist, so that they may submit transactions and read blocks. If the issuer has ' +
+        "already listed a client, the client's --name, --share and --until are replaced. The change is submitted at once, " +
         'unless you give --out.',
     )
     .option(
       '--name <name>',
-      "who holds the key, such as east-shop for the member east's shop; up to 32 of a-z, 0-9 and -",
+      "who holds the key, such as east-shop for the member east's shop; up to 32 of a-z, 0-9 and -; for several " +
+        'clients, give one name for each, in their order',
+      collectValues,
     )
     .option(
       '--share <weight>',
@@ -112,15 +124,16 @@ export function grantCommand() {
       `
 Examples:
   $ synod grant add net/client.key --key issuer.key --network net
+  $ synod grant add shop.key --name east-shop audit.key --name east-audit --key issuer.key --network net
   $ synod grant revoke net/client.key --key issuer.key --network net/genesis.json --out revoke.json
   $ synod grant submit revoke.json --network net
   $ synod grant list --network net`,
     );
 
   const revoke = defineSigning('revoke')
-    .summary('remove a client from the allowlist')
+    .summary('remove clients from the allowlist')
     .description(
-      'Remove the entry that this issuer has made for a client. An entry from another issuer stays valid, and the ' +
+      'Remove the entry that this issuer has made for each client. An entry from another issuer stays valid, and the ' +
         'command that submits the revocation warns of it.',
     );
   const send = define('submit')
@@ -133,8 +146,8 @@ Examples:
     .option('--json', 'print JSON');
 
   return grant
-    .addCommand(defineAdd().action(signGrantChange))
-    .addCommand(revoke.action(signGrantChange))
+    .addCommand(defineAdd().action(signGrantChanges))
+    .addCommand(revoke.action(signGrantChanges))
     .addCommand(send.action(submitGrantFile))
     .addCommand(show.action(listGrants));
 }
@@ -147,12 +160,25 @@ const describeGrant = ({ client, name, share, end }: Omit<Grant, 'issuer'>): str
     ? `revoke this issuer's grant of ${toHex(client)}`
     : `grant ${toHex(client)}${name ? ` (${name})` : ''}, share ${share}, ${describeExpiry(end)}`;
 
-async function signGrantChange(client: string, options: SignOptions): Promise<void> {
+/** Returns each client's public key with its name. @throws CommandError */
+function resolveClients(clients: readonly string[], names: readonly string[] = []): Pick<Grant, 'client' | 'name'>[] {
+  if (clients.length > CLIENTS_MAX)
+    throw usageError(`one command takes at most ${CLIENTS_MAX} clients`, 'Give the others to a second command.');
+  if (names.length > 0 && names.length !== clients.length)
+    throw usageError(
+      `the numbers of clients (${clients.length}) and of names (${names.length}) differ`,
+      'Give --name once for each client, in their order.',
+    );
+
+  const parsedNames = names.map((name) => parseName(name));
+  return clients.map((client, index) => ({ client: resolvePublicKey(client), name: parsedNames[index] ?? '' }));
+}
+
+async function signGrantChanges(given: readonly string[], options: SignOptions): Promise<void> {
   const { share = 0, until: end = NO_END, serial = Date.now(), out, overwrite } = options;
   const output = planOutput('--out', out, { kind: GRANT_FILE, overwrite });
   announceDefaultTarget(options);
-  const name = options.name === undefined ? '' : parseName(options.name);
-  const clientKey = resolvePublicKey(client);
+  const clients = resolveClients(given, options.name);
   const issuer = await openSigningKey(options);
   const secret = issuer instanceof SecretKey ? issuer : SecretKey.generate();
 
@@ -172,23 +198,55 @@ async function signGrantChange(client: string, options: SignOptions): Promise<vo
         'Operators name issuers with `synod change param issuers`. If a later epoch has begun, give --epochs FILE.',
     });
 
-  const change = { client: clientKey, name, share, end, epoch, serial };
-  if (options.signWith !== undefined) printNotice(`to be signed: ${describeGrant(change)}`);
-  const transaction = await new Authority(issuer).signGrant(chainId, change);
-  if (output === undefined) return submitGrant(transaction, change, options, secret);
+  const grants: SignedGrant[] = [];
+  for (const [index, client] of clients.entries()) {
+    const change = { ...client, share, end, epoch, serial: serial + index };
+    if (options.signWith !== undefined) printNotice(`to be signed: ${describeGrant(change)}`);
+    grants.push({ change, transaction: await new Authority(issuer).signGrant(chainId, change) });
+  }
+  if (output === undefined) return submitGrants(grants, options, secret);
 
-  await output.write(`${JSON.stringify({ grant: toHex(transaction) })}\n`, PUBLIC);
-  await writeLine(`${out}: ${describeGrant(change)}; submit it before any later file of this issuer`);
+  // The release before this one reads only a single transaction, and not a list of one.
+  const transactions = grants.map(({ transaction }) => toHex(transaction));
+  await output.write(`${JSON.stringify({ grant: grants.length === 1 ? transactions[0] : transactions })}\n`, PUBLIC);
+  for (const { change } of grants)
+    await writeLine(`${out}: ${describeGrant(change)}; submit it before any later file of this issuer`);
 }
 
 function submitGrantFile(file: string, options: SubmitOptions): Promise<void> {
   announceDefaultTarget(options);
   const malformedError = (problem: string) =>
     usageError(`${file}: ${problem}`, 'Give a file that `synod grant` wrote with --out.');
-  const transaction = fromCheckedHex(readJsonFile(file, fileSchema, FILE_BYTES_MAX, malformedError).grant);
-  const change = grantChangeIn({ transactions: [transaction] });
-  if (change === null) throw malformedError('not a grant transaction');
-  return submitGrant(transaction, change, options);
+  const { grant } = readJsonFile(file, fileSchema, FILE_BYTES_MAX, malformedError);
+  const grants = [grant].flat().map((hex) => {
+    const transaction = fromCheckedHex(hex);
+    const change = grantChangeIn({ transactions: [transaction] });
+    if (change === null) throw malformedError('not a grant transaction');
+    return { transaction, change };
+  });
+  return submitGrants(grants, options);
+}
+
+/**
+ * Submits each transaction after the one before it is decided, because a higher serial number voids the lower ones.
+ * A refusal does not stop the rest, so a second run completes a file whose first run was interrupted.
+ */
+async function submitGrants(grants: readonly SignedGrant[], options: SubmitOptions, key?: SecretKey): Promise<void> {
+  let refusal: unknown = null;
+  for (const [index, grant] of grants.entries()) {
+    try {
+      await submitGrant(grant, options, key);
+    } catch (error) {
+      if (grants.length === 1) throw error;
+      if (codeOf(error) !== 'grant-refused') {
+        for (const { change } of grants.slice(index + 1)) printNotice(`not sent: ${describeGrant(change)}`);
+        throw error;
+      }
+      printNotice(`refused, or decided in an earlier run (see \`synod grant list\`): ${describeGrant(grant.change)}`);
+      refusal = error;
+    }
+  }
+  if (refusal !== null) throw refusal;
 }
 
 /**
@@ -196,8 +254,7 @@ function submitGrantFile(file: string, options: SubmitOptions): Promise<void> {
  * behind unauthenticated clients.
  */
 async function submitGrant(
-  transaction: Bytes,
-  change: Omit<Grant, 'issuer'>,
+  { transaction, change }: SignedGrant,
   options: SubmitOptions,
   key = SecretKey.generate(),
 ): Promise<void> {
@@ -233,10 +290,12 @@ async function submitGrant(
   for (const line of describeRemainingRights(change.client, epoch, lists, time)) await writeLine(`warning: ${line}`);
 }
 
+const codeOf = (error: unknown): string =>
+  error instanceof ClientError || error instanceof CommandError ? error.code : '';
+
 /** True if the error itself says whether the transaction can still be ordered. */
 const statesResult = (error: unknown): boolean =>
-  (error instanceof ClientError || error instanceof CommandError) &&
-  ['grant-refused', 'not-granted', 'bundle-invalid', 'expired', 'grant-not-decided'].includes(error.code);
+  ['grant-refused', 'not-granted', 'bundle-invalid', 'expired', 'grant-not-decided'].includes(codeOf(error));
 
 /** Returns the grants at this height or later. Undefined if no node shows them soon, or if there is only one list. */
 async function fetchGrantsFrom(

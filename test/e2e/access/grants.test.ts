@@ -1,7 +1,7 @@
 // A permissioned network of real processes, run by the commands of docs/how-to/access.md.
 // Suite: wide.
 
-import { appendFileSync, readFileSync, rmSync } from 'node:fs';
+import { appendFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { writeKeyFile } from '../../../cli/shared/key-files.ts';
@@ -78,6 +78,21 @@ t.test('GRANT-1 GRANT-6: grant, revoke offline, end a quarantine, and open the c
   await decide('change member suspend node-2', 1);
   await says('grant list', /member node-2 is suspended/);
   await says('grant add issuer.key --key issuer.key', /decided at height/, '--network net/genesis.json');
+
+  // One file has several clients. After a run that has submitted only the first, a second run completes the file.
+  const [shop, audit] = [SecretKey.generate(), SecretKey.generate()].map(({ publicKey }) => toHex(publicKey));
+  await says(`grant add ${shop} ${audit} --name shop --key issuer.key`, /--name once for each client/);
+  await says(`grant add ${shop} --name shop ${audit} --name audit --key issuer.key --out two.json`, /shop.*\n.*audit/);
+  const [first] = JSON.parse(readFileSync(join(cwd, 'two.json'), 'utf8')).grant;
+  writeFileSync(join(cwd, 'first.json'), JSON.stringify({ grant: first }));
+  await says('grant submit first.json', /decided at height \d+: grant \w+ \(shop\)/);
+  await stage.allEqual();
+  await says(
+    'grant submit two.json',
+    /decided at height \d+: grant \w+ \(audit\).*earlier run.*\(shop\).*grant-refused/s,
+  );
+  await says(`grant revoke ${shop} ${audit} --key issuer.key`, new RegExp(`decided.*${shop}\ndecided.*${audit}`));
+
   await decide('change param issuers none', 2);
   await says('submit x', /height \d+/);
   await says('status', /the chain is open/);
