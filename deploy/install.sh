@@ -1,9 +1,10 @@
 #!/bin/sh
 # Installs the release folder that contains this script, on a host or in an image. It starts nothing and needs no network.
-# Usage, as root: sh install.sh [ID]. ID is the number of the user and group `synod`, if they are new; `synod-app` gets the next.
+# Usage, as root: sh install.sh [--tls CERTIFICATE KEY] [ID]
+# --tls copies those two files to /etc/synod/tls.crt and tls.key, for the user `synod`.
+# ID is the number of the user and group `synod`, if they are new; `synod-app` gets the next.
 set -eu
 umask 022
-cd "$(dirname "$0")"
 
 fail() {
   printf 'install: %s\n  %s\n' "$1" "$2" >&2
@@ -13,6 +14,17 @@ fail() {
 [ "$(id -u)" -eq 0 ] || fail 'only root can install [install-user]' 'Use sudo, or run bin/synod in this folder.'
 command -v flock >/dev/null || fail 'the command flock is missing [install-flock]' 'Install the package util-linux.'
 [ -L /opt/synod ] || [ ! -e /opt/synod ] || fail '/opt/synod is not a link [install-occupied]' 'Move it away.'
+
+usage='Run: sh install.sh [--tls CERTIFICATE KEY] [ID]'
+certificate=
+if [ "${1:-}" = --tls ]; then
+  [ -f "${2:-}" ] && [ -f "${3:-}" ] || fail "--tls needs the file of a certificate, and that of its key [install-usage]" "$usage"
+  certificate=$(realpath -- "$2")
+  key=$(realpath -- "$3")
+  shift 3
+fi
+case "$*" in *[!0-9]*) fail 'only the number of a user may follow the options [install-usage]' "$usage" ;; esac
+cd "$(dirname "$0")"
 
 # Copy only the listed files, since an added file could replace a module. Then check the copy, which only root can change.
 draft=$(mktemp -d /opt/.synod-XXXXXX)
@@ -39,6 +51,12 @@ install -m 0644 "$target/synod-backup.service" "$target/synod-backup.timer" /etc
 [ -d /var/backups/synod ] || install -d -o synod -g synod -m 0700 /var/backups/synod
 # For an image: a new volume gets this owner and mode. On a host the unit makes the folder again.
 install -d -o synod-app -g synod -m 2750 /run/synod-app
+if [ -n "$certificate" ]; then
+  [ "$certificate" -ef /etc/synod/tls.crt ] || install -D -m 0600 "$certificate" /etc/synod/tls.crt
+  [ "$key" -ef /etc/synod/tls.key ] || install -D -m 0600 "$key" /etc/synod/tls.key
+  chgrp synod /etc/synod/tls.crt /etc/synod/tls.key
+  chmod 0640 /etc/synod/tls.crt /etc/synod/tls.key
+fi
 ln -sfn "$target" /opt/synod
 ln -sfn /opt/synod/bin/synod /usr/local/bin/synod
 echo "installed in $target; the next steps are in /opt/synod/lib/docs/how-to/found-a-network.md"

@@ -71,6 +71,8 @@ import {
   allowHttpConfigOption,
   hostNameOption,
   httpsSettingsOf,
+  metricsOption,
+  metricsRoleAt,
   requireEncryptedTokens,
   tlsCertOption,
   tlsKeyOption,
@@ -377,11 +379,7 @@ const configuringCommand = (name: string) =>
     .addOption(tlsCertOption())
     .addOption(tlsKeyOption())
     .addOption(allowHttpConfigOption())
-    .option(
-      '--metrics <host:port>',
-      'serve the metrics on this port of their own, without TLS and without a token',
-      parseHostAndPort,
-    )
+    .addOption(metricsOption())
     .addOption(configSettingOption());
 
 type ConfigOptions = OptionsOf<typeof configuringCommand>;
@@ -562,7 +560,7 @@ function buildPartyConfig(
     http: {
       ...http,
       ...httpsSettingsOf(options),
-      ...(options.metrics && { roles: { metrics: { ...options.metrics, access: 'open', tls: false } } }),
+      ...(options.metrics && { roles: metricsRoleAt(options.metrics) }),
     },
     retainBlocks: 'all',
   };

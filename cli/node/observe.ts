@@ -21,6 +21,7 @@ import { native } from '../../crypto/native.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
 import { accessModeOf, listOpenFields } from '../../daemon/access/openness.ts';
 import { addressOfRole } from '../../daemon/access/roles.ts';
+import { type TokenSet, TokenStore, tokenSetSchema } from '../../daemon/access/tokens.ts';
 import {
   dataPaths,
   type LoadedGenesis,
@@ -39,6 +40,8 @@ import {
   allowHttpConfigOption,
   hostNameOption,
   httpsSettingsOf,
+  metricsOption,
+  metricsRoleAt,
   readConfigDocument,
   requireEncryptedTokens,
   tlsCertOption,
@@ -48,6 +51,7 @@ import {
 } from '../shared/config-edits.ts';
 import { applySetting, configSettingOption } from '../shared/config-setting.ts';
 import { unwrapOrThrow, usageError } from '../shared/errors.ts';
+import { readJsonFile } from '../shared/input-files.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { httpUrlOf, loadNodeConfigAsOwner } from '../shared/network.ts';
 import * as files from '../shared/network-files.ts';
@@ -68,6 +72,7 @@ import {
   requireTokens,
 } from './anonymous-access.ts';
 import { runNode } from './start.ts';
+import { EXPORT_BYTES_MAX, importTokenSet } from './token.ts';
 
 const LOOPBACK = '127.0.0.1';
 const DEFAULT_PORT = 8100;
@@ -93,6 +98,8 @@ const define = () =>
     .addOption(tlsCertOption())
     .addOption(tlsKeyOption())
     .addOption(allowHttpConfigOption())
+    .addOption(metricsOption())
+    .option('--tokens <file>', 'import this output of `synod node token export`, such as the tokens of your member')
     .addOption(closeOption())
     .addOption(leaveOpenOption())
     .option(
@@ -131,6 +138,7 @@ export const observeCommand = () => define().action(runObserver);
 
 async function runObserver(file: string, folder: string, options: Options): Promise<void> {
   const loaded = unwrapOrThrow(loadGenesis(native, file));
+  const tokens = options.tokens === undefined ? null : readTokenExport(options.tokens);
   const path = join(folder, files.CONFIG_FILE);
   let newPassphrase: string | null = null;
   if (existsSync(path)) {
@@ -139,6 +147,7 @@ async function runObserver(file: string, folder: string, options: Options): Prom
       throw usageError(`${folder} belongs to another chain than ${file}`, 'Give a new folder.');
     await updateObserver(existing, options);
   } else newPassphrase = await createObserver(folder, loaded, readKeptPartyFiles(file), options);
+  if (tokens !== null) await importTokenSet(loadNodeConfigAsOwner(path), tokens, options);
 
   const config = unwrapOrThrow(loadConfig(path));
   const { publicKey } = inspectKeyFile(config.key);
@@ -147,7 +156,10 @@ async function runObserver(file: string, folder: string, options: Options): Prom
 
   if (config.http !== null && accessModeOf(config, 'read', hasIssuers(loaded.genesis.initial)) === 'token') {
     const create = commandLine`synod node token create NAME ${folder} --role submit,read`;
-    printNotice(`That API requires tokens. To get one: ${create}`);
+    const names = new TokenStore(config.dataDir).listNames();
+    printNotice(
+      `That API requires tokens. ${names.length > 0 ? `It has: ${names.join(', ')}` : `To get one: ${create}`}`,
+    );
     if (options.leaveOpen) printNotice(`--leave-open opens no closed observer. For that, edit http.roles in ${path}.`);
   }
 
@@ -163,9 +175,14 @@ async function runObserver(file: string, folder: string, options: Options): Prom
   printNotice(`next: ${suggestStartCommand(path, commandLine`synod start ${folder} --observe`)}`);
 }
 
+const readTokenExport = (file: string): TokenSet =>
+  readJsonFile(file, tokenSetSchema, EXPORT_BYTES_MAX, (problem) =>
+    usageError(`--tokens ${file}: ${problem}`, 'Give the output of `synod node token export`.'),
+  );
+
 /** Writes the options into the document, and returns the resulting config. @throws CommandError, TlsFileError */
 async function applyOptions(file: string, document: NodeConfigDocument, options: Options): Promise<NodeConfig> {
-  const { port } = options;
+  const { port, metrics } = options;
   const { names, tls } = httpsSettingsOf(options);
   // A pod repeats its options at each start, which a half-finished renewal must not stop (HTTP-14).
   if (tls && !isDeepStrictEqual(tls, document.http?.tls)) await loadKeyPair(tls);
@@ -174,6 +191,7 @@ async function applyOptions(file: string, document: NodeConfigDocument, options:
     ...(port && { port }),
     ...(names && { names }),
     ...(tls && { tls }),
+    ...(metrics && { roles: { ...document.http?.roles, ...metricsRoleAt(metrics) } }),
   };
   if (Object.keys(http).length > 0) document.http = { host: LOOPBACK, port: DEFAULT_PORT, ...document.http, ...http };
 

@@ -9,7 +9,7 @@ import { isLoopback } from './addresses.ts';
 import { CommandError, usageError } from './errors.ts';
 import { parseJsonText, readTextFile } from './input-files.ts';
 import { encodePrettyJson } from './network-files.ts';
-import { collectValues, formatUrlHost } from './options.ts';
+import { collectValues, formatUrlHost, type HostAndPort, parseHostAndPort } from './options.ts';
 import { updateFile } from './output-files.ts';
 
 /** The caller must have checked the file with `loadConfig`. */
@@ -26,6 +26,16 @@ export const hostNameOption = () =>
   );
 export const tlsCertOption = () => new Option('--tls-cert <file>', 'serve HTTPS with the certificate in this PEM file');
 export const tlsKeyOption = () => new Option('--tls-key <file>', "the PEM file with that certificate's key");
+
+export const metricsOption = () =>
+  new Option(
+    '--metrics <host:port>',
+    'serve the metrics on this port of their own, without TLS and without a token',
+  ).argParser(parseHostAndPort);
+
+/** Returns the entry of `http.roles` that `--metrics` sets. */
+export const metricsRoleAt = (address: Omit<HostAndPort, 'name'>) =>
+  ({ metrics: { ...address, access: 'open', tls: false } }) as const;
 
 interface HttpsOptions {
   readonly hostName?: readonly string[];
