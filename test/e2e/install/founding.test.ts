@@ -90,8 +90,8 @@ t.test('[FND-4] [FND-5] four parties found a network, move a member, and recover
 
   // Encryption is slow on purpose, so only one party does it.
   const forOperator = fromPage('generate operator.key');
-  const forNode = fromPage('--operator');
-  const signParty = fromPage('genesis sign').replace('party.json', '$NAME/party.json');
+  const forNode = fromPage('--operator', '--issuer');
+  const signParty = fromPage('genesis sign').replace('party.json', '$NAME/party.json').replace(' --key issuer.key', '');
   await everywhere(async (host) => {
     const plain = host === south ? '' : ' --unencrypted';
     await ok(host, forNode.replace('$OPERATOR', (await ok(host, forOperator + plain)).slice(0, 64)) + plain);
@@ -100,7 +100,7 @@ t.test('[FND-4] [FND-5] four parties found a network, move a member, and recover
   const signState = join(east.cwd, 'east/data/sign-state');
   const unbound = readFileSync(signState);
   for (const host of parties) send(host, `${host.name}/party.json`, newHost, `${host.name}.json`);
-  await ok(newHost, `${fromPage('genesis assemble', '--issuer')} --open --param viewTimeoutMs=2000`);
+  await ok(newHost, `${fromPage('genesis assemble')} --open --param viewTimeoutMs=2000`);
   for (const host of parties) send(newHost, 'genesis.json', host);
   const show = fromPage('genesis show');
   const accept = fromPage('genesis accept', '--http');

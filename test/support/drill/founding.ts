@@ -23,7 +23,7 @@ export async function found(net: Consortium): Promise<void> {
   const { members, software } = net;
   await everywhere(members, (party) => party.boot(net.newAddress(), software));
   const unpacked = { 'synod-VERSION-linux-x64': `/media/${basename(software.release.folder)}` };
-  const install = filled(foundingCommand('install.sh'), unpacked);
+  const install = filled(foundingCommand('install.sh', '--tls'), unpacked);
   await everywhere(members, ({ host }) => host.root.run(install));
   await everywhere(members, makeKeys);
   await assemble(net);
@@ -34,10 +34,10 @@ export async function found(net: Consortium): Promise<void> {
 async function makeKeys(party: Party): Promise<void> {
   const { name, address, host, laptop, passphrase } = party;
   const { stdout } = await laptop.run(foundingCommand('generate operator.key'));
-  const [$OPERATOR = '', issuerKey = ''] = stdout.match(/^\w+/gm) ?? [];
-  party.issuerKey = issuerKey;
+  const [$OPERATOR = '', $ISSUER = ''] = stdout.match(/^\w+/gm) ?? [];
+  party.issuerKey = $ISSUER;
 
-  const forNode = filled(foundingCommand('--operator'), { $NAME: name, $ADDRESS: address, $OPERATOR });
+  const forNode = filled(foundingCommand('--operator'), { $NAME: name, $ADDRESS: address, $OPERATOR, $ISSUER });
   await host.root.run(`SYNOD_PASSPHRASE='${passphrase}' ${forNode}`);
   host.root.send(pages.found('/var/lib/synod/party.json'), laptop, 'party.json');
   await laptop.run(foundingCommand('genesis sign'));
@@ -49,10 +49,7 @@ async function assemble({ members, issuer }: Consortium): Promise<void> {
   for (const { name, laptop } of members) laptop.send('party.json', issuer, `${name}.json`);
   await issuer.write('ledger.js', ledgerCode(1));
 
-  const issuers = Object.fromEntries(
-    members.map(({ name, issuerKey }) => [`$ISSUER_${name.toUpperCase()}`, issuerKey!]),
-  );
-  const command = filled(foundingCommand('genesis assemble'), issuers);
+  const command = foundingCommand('genesis assemble');
   await issuer.run(`${command} --issuer ${common} ${pages.application('--app ledger.js')} ${PARAMETERS}`);
 }
 

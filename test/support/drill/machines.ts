@@ -238,6 +238,15 @@ export class Host {
     fs.renameSync(`${file}.new`, file);
   }
 
+  /** Drops every packet to and from the host. Its link stays up, so neither side gets an error. */
+  cutOff(): void {
+    ip([`link set ${this.#cable} nomaster`]);
+  }
+
+  reconnect(): void {
+    ip([`link set ${this.#cable} master hub`]);
+  }
+
   /** Ends the host and its files. The cable goes first, so no peer learns that its connections have ended. */
   async burn(): Promise<void> {
     ip([`link delete ${this.#cable}`]);
