@@ -23,7 +23,7 @@ export function openHosting(parts: HostingParts): Hosting {
     host: createAppHost(config)!, // the node has an application
     peers: new AppPeers(parts.nodes),
     submitter,
-    onTimerThrew: () => parts.serviceMeter().beginRequest('application', 'outcome').end('timer-threw'),
+    onTimerThrew: () => parts.serviceMeter().onTimerThrew(),
   });
 
   return {

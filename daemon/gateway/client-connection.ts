@@ -56,7 +56,6 @@ import { ABANDONED, RequestScope } from '../access/scheduling.ts';
 import type { RequestKind } from '../inspect/why/service.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import {
-  ANONYMOUS,
   classifyAppAnswer,
   kindOfQuery,
   type OpenRequest,
@@ -418,8 +417,10 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
 
     // The grant is checked after the signature. Otherwise a forged bundle would show which keys have grants.
     const accessProblem = checkWriteAccess(replica, bundle);
-    if (accessProblem !== null)
+    if (accessProblem !== null) {
+      if (this.#meteredRequests.get(key) === undefined) this.#gateway.service?.recordRefusal(accessProblem);
       return this.#sendAdmission(digest, this.#isRefusalFinal('chain') ? accessProblem : 'busy');
+    }
     this.#chargeReplicationCost(bundle);
 
     const control = controlVerdict(bundle, replica.crypto, replica.document);
@@ -484,17 +485,14 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const { budget, replica, service, ownKeys } = this.#gateway;
     const clientKey = signer && this.#isRelayingFor(signer) ? signer : this.#socket.clientKey;
     const key = toHex(clientKey);
-
-    // One party must not count as several users, so members and issuers count only with a grant.
     const grant = replica.grantOf(clientKey);
-    const name = grant || budget.isNamedInConfig(clientKey) ? grant?.name || key.slice(0, 12) : undefined;
-    const user =
-      service?.resolveUserName(key, name) ?? (replica.document.issuers === undefined ? ANONYMOUS : undefined);
-    if (user === undefined) return undefined;
 
-    // Reads do not count, because `clients` also admits the observers of other parties [WHY-31].
-    const isOwn = kind === 'receipt' && ownKeys?.has(key);
-    return isOwn ? service?.beginOwnRequest(user, kind) : service?.beginRequest(user, kind);
+    // Reads do not count as own, because `clients` also admits the observers of other parties [WHY-31].
+    if (kind === 'receipt' && ownKeys?.has(key))
+      return service?.beginRequest({ name: grant?.name || key.slice(0, 12) }, kind);
+
+    const isAdmitted = grant || budget.isNamedInConfig(clientKey) || replica.document.issuers === undefined;
+    return isAdmitted ? service?.beginRequest('guest', kind) : undefined;
   }
 
   #endRequestMetric(key: string, result: string): void {

@@ -1,20 +1,19 @@
-// Finds out who makes an HTTP request, and begins to count the request for that user. A caller is one of these:
-//   an own user  It holds a valid token of this node. Its results decide the node's status (telemetry/own-users.ts).
-//   a user       It needs no token, holds the commands' token, or held a valid token a moment ago. It counts for the
-//                network's status.
+// Finds out who makes an HTTP request, and begins to count the request for that caller. A caller is one of these:
+//   an own user  It holds a token of this node. Its results decide the node's status (telemetry/own-users.ts).
+//   a guest      It needs no token, or holds the commands' token.
+//   a browser    Either of them, when it looks at single blocks. That serves no ledger, and so decides nothing.
 //   a stranger   It is refused, and only its refusal is noted.
 
-import { createHash } from 'node:crypto';
 import type { IncomingMessage } from 'node:http';
 import type { Access } from '../access/access.ts';
-import type { TokenHolder } from '../access/tokens.ts';
+import { describeExpiry, type ExpiredToken, type TokenHolder } from '../access/tokens.ts';
 import type { RequestKind } from '../inspect/why/service.ts';
-import { ANONYMOUS, type OpenRequest, type ServiceMeter } from '../telemetry/service-meter.ts';
+import type { Caller, OpenRequest, ServiceMeter } from '../telemetry/service-meter.ts';
 import { type ApiRoute, isProblem } from './exchange.ts';
 import type { Problem } from './problem.ts';
 
 interface CallerParts {
-  readonly access?: Pick<Access, 'checkToken' | 'findTokenHolder'>;
+  readonly access?: Pick<Access, 'checkToken'>;
   readonly feed: { readonly service: ServiceMeter };
 }
 
@@ -27,39 +26,66 @@ interface Call {
   authorize(): TokenHolder | Problem | null;
 }
 
-/** A look at single blocks serves no ledger. So it neither causes an outage nor hides one. */
-export const isExplorerRoute = ({ path }: ApiRoute): boolean => path.startsWith('/v1/blocks');
+const isBrowsing = ({ path }: ApiRoute): boolean => /^\/v1\/(blocks|results)/.test(path);
 
-/** [WHY-31] Authorizes the request. `counted` is undefined for a stranger, and for a route that serves operators. */
+/**
+ * [WHY-31] Authorizes the request. `counted` is undefined for a stranger, and for a route that serves operators.
+ * `findRefusal` authorizes the request again, because a token can end during a long wait.
+ */
 export function identifyCaller(parts: CallerParts, call: Call) {
-  const bearer = call.authorize();
+  const authorize = () => {
+    const result = call.authorize();
+    if (isProblem(result)) maybeRecordExpiry(parts, call);
+    return result;
+  };
+  const findRefusal = () => {
+    const result = authorize();
+    return isProblem(result) ? result : null;
+  };
 
-  // An unreadable record is never the caller's fault. The name in the token is unproved.
-  const isDamaged = isProblem(bearer) && bearer.code === 'damaged';
-  if (call.kind && isDamaged && parts.access?.checkToken(call.request.headers.authorization).status === 'unreadable')
-    return { bearer, counted: parts.feed.service.beginOwnRequest('a-token-holder', call.kind) };
-
-  return { bearer, counted: beginRequestMetric(parts, call, bearer) };
+  const bearer = authorize();
+  return { bearer, findRefusal, counted: beginRequest(parts, call, bearer) };
 }
 
-function beginRequestMetric(
-  { access, feed: { service } }: CallerParts,
-  { route, kind, request: { headers } }: Call,
-  bearer: TokenHolder | Problem | null,
-): OpenRequest | undefined {
+function beginRequest(parts: CallerParts, call: Call, bearer: TokenHolder | Problem | null): OpenRequest | undefined {
+  const { kind, route } = call;
   if (kind === undefined) return undefined;
 
-  // A valid token counts also if its request is refused, or if its role is open.
-  const holder = bearer === null || isProblem(bearer) ? access?.findTokenHolder(headers.authorization) : bearer;
-  const isOwn = holder && !holder.isOfCommands && !isExplorerRoute(route);
-  if (bearer === null && !isOwn) return service.beginRequest(ANONYMOUS, kind);
-
-  const credential = createHash('sha256')
-    .update(headers.authorization ?? '')
-    .digest('hex');
-  const name = service.resolveUserName(credential, holder?.name);
-  if (name !== undefined) return isOwn ? service.beginOwnRequest(name, kind) : service.beginRequest(name, kind);
+  const { service } = parts.feed;
+  const caller = findCaller(parts, call, bearer);
+  if (caller !== null) return service.beginRequest(isBrowsing(route) ? 'browser' : caller, kind);
 
   if (isProblem(bearer)) service.recordRefusal(bearer.code);
   return undefined;
+}
+
+/** Returns null for a stranger. A valid token counts also if its request is refused, or if its role is open. */
+function findCaller({ access }: CallerParts, { request }: Call, bearer: TokenHolder | Problem | null): Caller | null {
+  const isUnchecked = bearer === null || isProblem(bearer);
+  const check = isUnchecked
+    ? access?.checkToken(request.headers.authorization)
+    : { status: 'valid' as const, holder: bearer };
+  if (check?.status === 'valid')
+    return check.holder.isOfCommands ? 'guest' : { name: check.holder.name, hasSentAll: () => request.complete };
+  if (bearer === null) return 'guest';
+
+  // An unreadable record is never the caller's fault. The name in the token is unproved.
+  return check?.status === 'unreadable' ? { name: 'a-token-holder' } : null;
+}
+
+function maybeRecordExpiry({ access, feed }: CallerParts, { route, kind, request }: Call): void {
+  if (kind === undefined || isBrowsing(route)) return;
+
+  const token = access?.checkToken(request.headers.authorization);
+  if (token?.status !== 'expired' || !token.roles.some((role) => role === route.role)) return;
+  feed.service.judge.recordExpiry(token.name, {
+    kind,
+    expiry: { words: describeExpiry(token), remedy: remedyFor(token) },
+  });
+}
+
+function remedyFor({ name, isReplaced }: ExpiredToken): string {
+  return isReplaced
+    ? 'give the program the token that `synod node token rotate` has printed'
+    : `run \`synod node token rotate ${name}\` with the expired token on standard input, and give the program the new token; if the program is retired, revoke the token`;
 }

@@ -63,7 +63,7 @@ import { ACCEPTORS, Acceptors } from '../transport/acceptors.ts';
 import { addressGroup } from '../transport/handshake-slots.ts';
 import type { AppApi } from './app-api.ts';
 import { discardBody } from './body.ts';
-import { identifyCaller, isExplorerRoute } from './callers.ts';
+import { identifyCaller } from './callers.ts';
 import type { CertificateWatcher } from './certificate.ts';
 import { DeliverRoute } from './deliver.ts';
 import { EventStreams } from './events.ts';
@@ -606,7 +606,7 @@ export class HttpApi {
     const { request, owner } = call;
     const authorize = () => this.#authorizeRequest(listener, route, request);
     const kind = requestKindOf(route, path);
-    const { bearer, counted } = identifyCaller(this.#options, { route, kind, request, authorize });
+    const { bearer, counted, findRefusal } = identifyCaller(this.#options, { route, kind, request, authorize });
     call.counted = counted;
     call.isUnauthorized = isProblem(bearer);
     if (isProblem(bearer)) return bearer;
@@ -622,10 +622,6 @@ export class HttpApi {
 
     const reading = route.role === 'metrics' ? undefined : readKindOf(route, path);
     const account = this.#accountOfPayer(route, call.address, bearer).scopedTo(owner, reading);
-    const findRefusal = () => {
-      const result = authorize();
-      return isProblem(result) ? result : null;
-    };
     const exchange = { request, path, query, address, account, bearer, findRefusal, counted, owner };
     if (route.role === 'probe') return route.handle(exchange);
     if (route.role === 'metrics') return this.#serveAndChargeRead(route, exchange);
@@ -778,7 +774,7 @@ function metricResultOf({ code, status, message }: Problem, route: ApiRoute): st
   if (code === 'app-refused' || code === 'no-outcome') return classifyAppAnswer(message);
   if (route.method === 'POST' || status >= 500 || NOT_ADMITTED.includes(status)) return code;
   // A ledger whose position is pruned or foreign can read no further.
-  if ((status === 409 || status === 410) && !isExplorerRoute(route)) return code;
+  if (status === 409 || status === 410) return route.isFeed ? code : WITHDRAWN;
   return status === 404 || code === 'search-incomplete' ? WITHDRAWN : 'bad-request';
 }
 

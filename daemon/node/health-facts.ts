@@ -64,18 +64,16 @@ export function addHostFacts({ config, metrics }: NodeContext, parts: HostParts)
   });
 }
 
-/** Returns a source that gives no fact, but tells the reporter whether the node has own users, and which have gone. */
-function createOwnUsersSource({ dataDir, clients }: NodeConfig, reporter: Reporter): FactSource {
+/** Returns a source that gives no fact, but tells the judge which tokens of users this node has. */
+function createOwnUsersSource({ dataDir }: NodeConfig, { service }: Reporter): FactSource {
   const tokens = new TokenStore(dataDir);
-  const isOfUser = (name: string) =>
-    tokens.readRecord(name)?.roles.some((role) => role === 'read' || role === 'submit');
-  let before: readonly string[] = [];
   return () => {
-    const names = tokens.listNames();
-    for (const name of before) if (!names.includes(name)) reporter.service.ownUsers.forgetUser(name);
-    before = names;
-
-    reporter.hasOwnUsers = Object.keys(clients).length > 0 || names.some(isOfUser);
+    const ofUsers = tokens.listNames().flatMap((name) => {
+      const record = tokens.readRecord(name);
+      const isOfUser = record?.roles.some((role) => role === 'read' || role === 'submit') ?? true;
+      return isOfUser ? [[name, JSON.stringify(record)] as const] : [];
+    });
+    service.judge.updateTokens(new Map(ofUsers));
     return {};
   };
 }

@@ -7,7 +7,7 @@
 //
 // The reporter has these products:
 //   - `report` and `encodedReport`: the core's explanation, with the state of the disk, the application and the
-//     connections. service-meter.ts adds what users get.
+//     connections. service-meter.ts adds the times of requests.
 //   - The node's own health, which is part of the report. health-monitor.ts gathers the facts for its checks.
 //   - The network overview: the health status from all reports (watch.ts, poller.ts). The reporter makes one each
 //     second, for the metrics and the list of incidents (incident-file.ts).
@@ -98,8 +98,6 @@ export class Reporter {
   readonly ring = new FeedRing();
   readonly service: ServiceMeter;
   readonly health: HealthMonitor;
-  /** False if the node has no token and no `clients`. Then every user's success makes it healthy. */
-  hasOwnUsers = false;
   /** The health status for this node's users, as of the last second. */
   nodeCode: ServiceCode | undefined;
   draining = false;
@@ -191,7 +189,7 @@ export class Reporter {
     return this.#parts.incidents.list;
   }
 
-  /** Keeps asking the members, so that this node's alerts also know what the users of the others get. */
+  /** Keeps asking the members, so that this node's alerts also know the state of the others. */
   onMetricsScraped(): void {
     this.#pollsUntil = performance.now() + SCRAPE_MS;
   }
@@ -265,8 +263,6 @@ export class Reporter {
     // An observer knows these figures only while it asks the members.
     if (!this.#isMember) return;
     meter.gauge('synod_submission_wait_ms', service.waitingMs);
-    meter.gauge('synod_users', service.users);
-    meter.gauge('synod_users_unserved', service.unserved);
     meter.gauge('synod_failures_tolerated', mayFail);
   }
 
@@ -330,15 +326,14 @@ export class Reporter {
 
   #assessOwnHealth(report: Report): SelfReport['health'] {
     const { name, replica } = this.#parts;
-    const { members, parameters } = replica.document;
-    const { ownUsers, lastFailure } = this.service;
-    const users = ownUsers.collectFigures(overdueMs(parameters.viewTimeoutMs));
+    const { members } = replica.document;
     return this.health.assess({
       name,
       members: members.map((member) => member.name),
       report,
-      users: this.hasOwnUsers || users.failing ? users : undefined,
-      lastFailure,
+      // An auxiliary has no users to fail: its callers have asked the wrong node.
+      ...(!isAuxiliaryIn(replica.document, name) && this.service.judge.collectFacts()),
+      timerThrewMsAgo: this.service.timerThrewMsAgo,
       network: this.#network,
       diskDaysToFull: this.diskDaysToFull,
     });

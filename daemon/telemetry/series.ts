@@ -134,8 +134,6 @@ export const seriesTable = {
     type: 'gauge',
     help: 'The time for which the oldest submission has waited to be ordered.',
   },
-  synod_users: { type: 'gauge', help: 'At least this many users of the network have asked for something lately.' },
-  synod_users_unserved: { type: 'gauge', help: 'At least this many users of the network fail or are overdue.' },
   synod_user_requests_total: {
     type: 'counter',
     help: "Counts the requests of this node's users at both APIs. The result is `served`, or the code of the failure.",

@@ -15,7 +15,7 @@ import { bundleOverheadBytes, type Submission, transactionOverheadBytes } from '
 import { type JobResult, Submitter } from '../../daemon/http/submitter.ts';
 import type { ReplicaPort } from '../../daemon/ports.ts';
 import { deferred } from '../../daemon/shared/deferred.ts';
-import { SERVED, type ServiceMeter, WITHDRAWN } from '../../daemon/telemetry/service-meter.ts';
+import { PROBED, SERVED, type ServiceMeter } from '../../daemon/telemetry/service-meter.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { isGrant } from '../../protocol/chain/grant.ts';
@@ -54,11 +54,11 @@ export class AppSubmitter {
     const { length: count } = submission.transactions;
     if (count === 0) return { count: 1, refused: this.#checkTransaction(transactions[0]) ?? 'too-large' };
 
-    // In the metrics, this request stands for the users of a driver's own RPC.
-    const requestMetric = this.#parts.serviceMeter().beginRequest('application', 'receipt');
+    // This request stands for the users of a driver's own RPC.
+    const requestMetric = this.#parts.serviceMeter().beginRequest({ name: 'application' }, 'receipt');
     const result = await this.#submitAndAwaitCommit(this.#submitterForCurrentKey(gateway), submission);
     // A tick is no evidence that users are served.
-    const success = submission.transactions.some(isForApp) ? SERVED : WITHDRAWN;
+    const success = submission.transactions.some(isForApp) ? SERVED : PROBED;
     requestMetric.end('refused' in result ? result.refused : success);
 
     // A node that is behind may not know its own grant yet (FINAL-1).

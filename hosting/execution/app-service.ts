@@ -55,7 +55,6 @@ import type { GatewayOptions } from '../../daemon/gateway/gateway.ts';
 import type { DecidedBundle } from '../../daemon/gateway/receipt-maker.ts';
 import { pauseSentences } from '../../daemon/inspect/why/pauses.ts';
 import type { AppProgress, AppTrouble, PauseReason } from '../../daemon/inspect/why/schema.ts';
-import { isMildFailure } from '../../daemon/inspect/why/service.ts';
 import type { ReplicaPort } from '../../daemon/ports.ts';
 import { classifyAppAnswer, type OpenRequest, SERVED, WITHDRAWN } from '../../daemon/telemetry/service-meter.ts';
 import type { Block } from '../../protocol/chain/block.ts';
@@ -758,7 +757,7 @@ function summarizeResults(results: readonly Result[]): string {
   if (results.length === 0) return SERVED;
 
   const codes = results.map((each) => (each === 'applied' ? SERVED : classifyAppAnswer(each.refused)));
-  const failures = codes.filter((code) => code !== SERVED && !isMildFailure(code));
+  const failures = codes.filter((code) => code !== SERVED && code !== 'app-refused');
   if (2 * failures.length >= codes.length) return failures[0]!; // half of a list that is not empty
 
   return codes.includes(SERVED) ? SERVED : 'app-refused';

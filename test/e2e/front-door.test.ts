@@ -112,8 +112,7 @@ t.test('a proxy that drops tokens makes the status idle, and a timer that throws
   t.match(await says(/"well","service":{"code":"idle"/), { healthy: true, words });
   proxy = forwarding();
   await ok('ledger send {"later":true} --key net/client.key --network net/node-1');
-  // The list of refusals has the code at once, and the warning follows.
-  t.match(await says(/the answer is `timer-threw`/), { level: 'warning' });
+  t.match(await says(/"words":"degraded[^"]*a timer of the ledger has thrown/), { level: 'warning' });
 });
 
 if (runsIn('release'))
@@ -151,8 +150,6 @@ if (runsIn('release'))
     };
     for (const [name, event] of Object.entries(events)) {
       await event();
-      // The mistakes of a token's holder are an outage if nothing else follows them for ten seconds.
-      await post('synod-v1:noop\0\0\0');
       t.not((await says(/"level"/)).level, 'stopped', name);
     }
     await net.inEpoch(0, ['node-2']);

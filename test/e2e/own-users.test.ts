@@ -8,6 +8,7 @@ import { fetchBounded } from '../../client/net/fetch-bounded.ts';
 import { PrivateCa } from '../support/certificates.ts';
 import { eventually } from '../support/eventually.ts';
 import { EpochNet, freePort } from '../support/hosts/epoch-net.ts';
+import { browseAndErr } from '../support/mistakes.ts';
 import { Program } from '../support/program.ts';
 import { step } from '../support/step.ts';
 import { testdir } from '../support/testdir.ts';
@@ -68,9 +69,48 @@ t.test('WHY-31: strangers that hold all connections cause only a warning', { tim
   const strangers = setInterval(() => void call(`${net.api('node-2')}/v1/deliver?timeout=60000`), 200);
   t.teardown(() => clearInterval(strangers));
 
-  // This member has no own users, so a stranger's empty page counts as a success.
+  // This member has no tokens, so a stranger's empty page counts as a success.
   const node = { code: /^(idle|served)$/ };
   t.match(await whySays('node-2', /other callers hold the connections/), { level: 'warning', node });
+});
+
+t.test('WHY-31: browsing and mistakes change nothing, and an expired token is an outage', { timeout: 0 }, async (t) => {
+  const api = net.api('node-3');
+  const create = async (options: string) => JSON.parse(await ok(`node token create ${options} --json`)).token;
+
+  step(t, 'a caller without a token, a reader and a payer make every mistake');
+  const reader = await create('reader net/node-3 --role read');
+  const payer = JSON.parse(await ok('node token create payer net/node-3 --role submit,read --json'));
+  await grant('add', payer.clientKey);
+  await eventually('node-3 knows the grant', async () => {
+    const noOp = { method: 'POST', body: 'synod-v1:noop\0\0\0' };
+    const headers = { authorization: `Bearer ${payer.token}`, 'content-type': 'application/octet-stream' };
+    return (await fetch(`${api}/v1/transactions`, { ...noOp, headers })).ok;
+  });
+  t.ok((await browseAndErr(api)).has('token-missing'));
+  t.ok((await browseAndErr(api, reader)).has('role-missing'));
+  const codes = await browseAndErr(api, payer.token);
+  for (const code of ['app-absent', 'reads-unsupported', 'block-pending', 'body-empty']) t.ok(codes.has(code), code);
+
+  // A single failure would be listed as `requests-keep-failing`.
+  const { node } = await whySays('node-3', /^idle: node-3 is ready/);
+  t.notMatch(JSON.stringify(node.checks), /users-fail|requests-keep-failing/);
+
+  step(t, 'a ledger stops at the first refusal of its expired token');
+  const until = new Date(Date.now() + 20_000).toISOString().replace(/\.\d+/, '');
+  const headers = { authorization: `Bearer ${await create(`ledger net/node-3 --role read --until ${until}`)}` };
+  const isRefused = async () => (await fetch(`${api}/v1/deliver?timeout=5000`, { headers })).status === 401;
+  await eventually('the token is refused', isRefused);
+  t.match(await whySays('node-3', /does not serve/), {
+    level: 'stopped',
+    words: `node-3 does not serve its users: token ledger expired at ${until}`,
+    action: { words: /synod node token rotate ledger/ },
+  });
+
+  step(t, 'a revoked token is no user');
+  await ok('node token revoke ledger net/node-3');
+  t.ok(await isRefused());
+  await whySays('node-3', /^(idle|healthy)/);
 });
 
 t.test("WHY-31, WHY-32: a ledger's grant ends, at a member and at an observer", { timeout: 0 }, async (t) => {
@@ -103,7 +143,7 @@ t.test("WHY-31, WHY-32: a ledger's grant ends, at a member and at an observer", 
       'no other node would do better',
     );
     t.match(await net.synod('doctor', `net/${name}`), { code: 1, stdout: /^users-fail +fail/m });
-    t.not((await whySays('node-1', /./)).level, 'stopped', 'another firm is not woken');
+    t.equal((await whySays('node-1', /^(idle|healthy)/)).level, 'well', 'another firm is not disturbed');
 
     step(t, `${name}: a revoked token is no user`);
     await ok(`node token revoke ledger net/${name}`);

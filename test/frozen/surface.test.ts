@@ -21,11 +21,29 @@ t.setTimeout(0);
 const { frozen: surface, experimental } = await surfaceOf(testdir(t));
 const bytesOf = (hex: string) => Buffer.from(hex, 'hex');
 
-/** Returns a release's record with the changes that the changelog names: a safer default, and keys in capitals. */
-function withAnnouncedChanges(record: { readonly config: unknown }): unknown {
+/** The fields and codes of the vote on users, by a name that stands beside them in a schema's object or list. */
+const REMOVED_BESIDE: Record<string, readonly string[]> = {
+  usualMs: ['users', 'unserved', 'habits'],
+  writeMs: ['answer', 'readers'],
+  part: ['answer'],
+  widen: ['answer', 'spread'],
+  throttled: ['readers-wait'],
+};
+
+function omitRemovedNames(_: string, value: unknown): unknown {
+  if (typeof value !== 'object' || value === null) return value;
+
+  const names: unknown[] = Array.isArray(value) ? value : Object.keys(value);
+  const removed = Object.entries(REMOVED_BESIDE).flatMap(([beside, gone]) => (names.includes(beside) ? gone : []));
+  if (Array.isArray(value)) return value.filter((name) => !removed.includes(name));
+  return Object.fromEntries(Object.entries(value).filter(([name]) => !removed.includes(name)));
+}
+
+/** Returns a release's record with the changes that the changelog names: those, a safer default, and keys in capitals. */
+function withAnnouncedChanges(record: { readonly config: unknown; readonly http: unknown }): unknown {
   const config = JSON.parse(JSON.stringify(record.config).replaceAll('^[0-9a-f]{64}$', '^[0-9a-fA-F]{64}$'));
   config.properties.retainBlocks.default = 'all';
-  return { ...record, config };
+  return { ...record, config, http: JSON.parse(JSON.stringify(record.http), omitRemovedNames) };
 }
 
 for (const release of releases()) {

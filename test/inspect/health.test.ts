@@ -84,6 +84,8 @@ function* wrongService(watch: Watch): Generator<[number, string]> {
       yield [i, 'nobody is served, and the heading denies it'];
     if (isDry && (unserved.length >= oneHonest || unserved.includes(localNode!)) && overview.level !== 'stopped')
       yield [i, 'nobody is served, and the heading is not red'];
+    if (saysServed(overview) && overview.members.filter(({ state }) => state === 'voting').length < quorum)
+      yield [i, 'too few vote, and the heading says that users are served'];
     const running = reports.filter((report) => report !== null && report !== 'hangs').length;
     if (running < quorum && at > TROUBLE_AT + 2 * T + SETTLE_MS + 500 && saysServed(overview))
       yield [i, 'no quorum runs, and the heading says that users are served'];
@@ -180,7 +182,6 @@ function* wrongBlame(watch: Watch, truth: readonly NetworkOverview[]): Generator
     if ((service.commitMs ?? 0) > most((report) => report.service?.requests[0]?.ms)) yield [i, "the time is a liar's"];
     if ((service.usualMs ?? 0) > most((report) => report.service?.requests[0]?.usualMs))
       yield [i, "the usual time is a liar's"];
-    if (run.trouble === 'none' && service.unserved > 0) yield [i, "the users are a liar's"];
     if (waiting.bundles > most(({ explanation }) => explanation.mempool.bundles)) yield [i, "the mempool is a liar's"];
     if ((waiting.oldestMs ?? 0) > most(({ oldestMs }) => oldestMs)) yield [i, "the oldest wait is a liar's"];
     if (state !== null) yield [i, "the state is a liar's"];

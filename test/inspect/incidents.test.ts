@@ -32,7 +32,7 @@ function look(code: ServiceCode, cause?: string, figures = {}): Look {
     level: code === 'stopped' ? 'stopped' : levelUnlessStopped,
     headline: `${code}: ${causes[0]?.words}`,
     causes,
-    service: { code, waitingMs: 0, commitMs: null, usualMs: null, users: 0, unserved: 0, ...figures },
+    service: { code, waitingMs: 0, commitMs: null, usualMs: null, ...figures },
     state: null,
   };
 }
@@ -63,11 +63,11 @@ t.test('a flapping trouble is one incident, with its worst figures and its settl
   see(look('slow', 'view-change'), 3);
   for (let round = 0; round < 10; round++) {
     see(look('stopped'), 3);
-    see(look('stopped', `symptom-${round}`, { waitingMs: 9_000 - round, unserved: round }), 2);
+    see(look('stopped', `symptom-${round}`, { waitingMs: 9_000 - round }), 2);
     see(look('stopped', 'disk-slow'), 1);
     see(well, 20);
   }
-  const felt = 'users were not served, a submission waited at least 9.0 s, at least 9 users failed';
+  const felt = 'users were not served, a submission waited at least 9.0 s';
   t.match(told(), { length: 1, 0: { code: 'disk-slow', who: ['b'], words: 'disk-slow at b', felt, isOpen: false } });
   t.equal(told()[0]!.ended - told()[0]!.began, 240_000);
   see(well, QUIET_S);
@@ -91,7 +91,7 @@ t.test('a long warning hides no outage, and many warnings push none out', async 
     see(overview, seconds);
   t.same(
     told().map(({ code, began, ended }) => `${code} ${(ended - began) / 1000}`),
-    ['member-away 1230', 'no-quorum 30'],
+    ['member-away 600', 'no-quorum 30', 'member-away 600'],
   );
   for (let i = 0; i < 2 * INCIDENTS_MAX; i++) see(look('served', `claim-${i}`), 3);
   t.equal(incidentListSchema.parse(incidents.list).incidents.length, INCIDENTS_MAX);
@@ -128,7 +128,7 @@ t.test('an incident is confirmed by f+1 members, and a liar changes nothing in i
   const now = START + 3_600_000;
   const real: StoredIncident = {
     ...{ began: START, ended: START + 30_000, level: 'stopped', code: 'member-away', who: ['node-1'] },
-    ...{ words: 'node-1 is away for 30.0 s', service: 'stopped', waitedMs: 30_000, unserved: 2 },
+    ...{ words: 'node-1 is away for 30.0 s', service: 'stopped', waitedMs: 30_000, unserved: 0 },
   };
   const list = (change: Partial<StoredIncident>, at = now) => ({ at, incidents: [{ ...real, ...change }] });
   const hour = 3_600_000;
@@ -210,6 +210,27 @@ t.test('a kill and a rolling upgrade are two incidents', async (t) => {
     incidents.map(({ who, began, ended }) => `${who} ${(ended - began) / 1_000}`),
     ['a,b,c,d 99', 'b 900'],
   );
+});
+
+t.test('[WHY-32] no incident says that users were served during an outage', async (t) => {
+  const incident = (from: number, to: number, service: 'served' | 'stopped'): StoredIncident => ({
+    ...{ began: START + 1_000 * from, ended: START + 1_000 * to, who: ['d'], words: 'd is away', waitedMs: 0 },
+    ...{ level: service === 'served' ? 'warning' : 'stopped', code: 'member-away', service, unserved: 0 },
+  });
+  const at = START + 600_000;
+  const tell = (...lists: StoredIncident[][]) =>
+    mergeIncidentLists(new Map(lists.map((incidents, by) => [`${by}`, { at, incidents }])), 2, at).incidents.map(
+      ({ began, ended, felt, isOpen }) =>
+        `${(began - START) / 1_000}-${(ended - START) / 1_000}${isOpen ? '+' : ''} ${felt}`,
+    );
+
+  const lasting = incident(0, 600, 'served');
+  const outage = incident(100, 130, 'stopped');
+  const around = ['100-130 users were not served', '0-100 users were served'];
+  t.strictSame(tell([lasting, outage], [lasting, outage]), ['130-600+ users were served', ...around]);
+  const brief = [incident(0, 100, 'served'), outage, incident(130, 160, 'served')];
+  t.strictSame(tell(brief, brief), ['130-160 users were served', ...around], 'brief warnings are not joined across it');
+  t.strictSame(tell([lasting, outage], [lasting]), ['0-600+ a quorum worked', around[0]], 'a claim erases nothing');
 });
 
 t.test('a trouble that still lasts is not told as the end of a past one', async (t) => {

@@ -2,17 +2,27 @@
 
 import { readFileSync } from 'node:fs';
 import t from 'tap';
+import { problems } from '../../daemon/http/problem.ts';
 import { IncidentTracker } from '../../daemon/inspect/reports/incidents.ts';
 import { assessHealthAtNode } from '../../daemon/inspect/reports/own-node.ts';
 import { decodeReport, encodeReport, type SelfReport } from '../../daemon/inspect/reports/self-report.ts';
 import { holdingTimes, type NodeFacts } from '../../daemon/inspect/why/checks.ts';
 import { assessHealth, healthStatusOf } from '../../daemon/inspect/why/health.ts';
 import type { Report } from '../../daemon/inspect/why/schema.ts';
-import { overdueMs, type RequestKind } from '../../daemon/inspect/why/service.ts';
+import type { RequestKind } from '../../daemon/inspect/why/service.ts';
 import { projectPath } from '../../daemon/process/project-files.ts';
 import { createGrowthMeter, HealthMonitor } from '../../daemon/telemetry/health-monitor.ts';
-import { PROBED, SERVED, ServiceMeter, WITHDRAWN } from '../../daemon/telemetry/service-meter.ts';
+import { CALLERS, mustOperatorRepair } from '../../daemon/telemetry/own-users.ts';
+import {
+  classifyAppAnswer,
+  HUNG_UP,
+  PROBED,
+  SERVED,
+  ServiceMeter,
+  WITHDRAWN,
+} from '../../daemon/telemetry/service-meter.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
+import { admissionCodes } from '../../protocol/wire/layouts.ts';
 import { calm } from '../support/wire/fixtures.ts';
 
 const T = 2_000;
@@ -62,6 +72,7 @@ class Node {
   readonly incidents = new IncidentTracker('a', { at: this.now, incidents: [] }, () => {});
 
   constructor(role: 'member' | 'observer' = 'member') {
+    this.meter.judge.updateTokens(new Map(['ledger', 'bob'].map((name) => [name, 'its record'])));
     this.name = role === 'member' ? 'a' : 'own';
     const explanation = { ...calmReportOf(0).explanation, self: asReplicaId(4), quorum: 0, peers: [] };
     if (role === 'observer') this.report = { explanation, reach: REACHES_ALL };
@@ -69,8 +80,8 @@ class Node {
 
   get selfReport(): SelfReport {
     const report = { ...calmReportOf(0), service: this.meter.collectFigures(0, 0), ...this.report };
-    const users = this.meter.ownUsers.collectFigures(overdueMs(T));
-    const health = this.monitor.assess({ name: this.name, members, report, users, ...this.facts });
+    const judged = this.meter.judge.collectFacts();
+    const health = this.monitor.assess({ name: this.name, members, report, ...judged, ...this.facts });
     return { ...HOST, ...report, health };
   }
 
@@ -91,7 +102,7 @@ class Node {
   }
 
   answer(user: string, result: string, kind: RequestKind = 'receipt'): this {
-    this.meter.beginOwnRequest(user, kind).end(result);
+    this.meter.beginRequest({ name: user }, kind).end(result);
     return this;
   }
 
@@ -156,13 +167,14 @@ t.test('[WHY-31] no other success hides a failing user, and rare users and missi
   t.equal(many.run(12, (second) => many.answer(`user-${second}`, 'internal')).level, 'stopped', 'one failure each');
 
   const waiting = new Node();
-  for (let i = 0; i < 3; i++) waiting.meter.beginOwnRequest('ledger', 'receipt');
+  for (let i = 0; i < 3; i++) waiting.meter.beginRequest({ name: 'ledger' }, 'receipt');
   t.match(waiting.run(11), { level: 'stopped', headline: /got no receipt in time/ });
 });
 
 t.test('[WHY-31] these failures are no outage', async (t) => {
   const cases: Record<string, (node: Node, second: number) => unknown> = {
-    'a user that is not own': (node) => node.meter.beginRequest('theirs', 'receipt').end('not-granted'),
+    'a user that is not own': (node) => node.meter.beginRequest('guest', 'receipt').end('internal'),
+    'uploads that stall': (node) => node.meter.beginRequest({ name: 'ledger', hasSentAll: () => false }, 'receipt'),
     "a ledger's refusals": (node) => node.answer('ledger', 'app-refused'),
     'a read of something absent': (node) => node.answer('ledger', WITHDRAWN, 'value'),
     'a rate limit': (node) => node.answer('ledger', SERVED).answer('ledger', 'busy').answer('ledger', 'busy'),
@@ -186,8 +198,91 @@ t.test('an outage ends with the first success, or with the revocation of its tok
   t.equal(node.run(1, () => node.answer('ann', SERVED)).node?.code, 'served', 'bob has not yet come back');
 
   t.equal(node.run(1, () => node.answer('bob', 'busy')).node?.code, 'stopped', 'bob has his own trouble');
-  node.meter.ownUsers.forgetUser('bob');
+  node.meter.judge.updateTokens(new Map([['ledger', 'its record']]));
   t.equal(node.status().node?.code, 'served');
+});
+
+t.test('[WHY-31] a late read fails, and so do outcomes that all come too late', async (t) => {
+  const answerLate = (kind: RequestKind, result: string) => {
+    const node = new Node();
+    const begin = () => node.meter.beginRequest({ name: 'ledger' }, kind);
+    // Each answer comes before a third request is open.
+    const open = [begin(), begin()];
+    return node.run(40, (second) => {
+      if (second % 7 !== 6) return;
+      open.shift()!.end(result);
+      open.push(begin());
+    }).level;
+  };
+  t.equal(answerLate('value', SERVED), 'stopped');
+  t.equal(answerLate('value', HUNG_UP), 'stopped');
+  t.equal(answerLate('outcome', SERVED), 'stopped');
+  t.equal(answerLate('receipt', SERVED), 'well', 'every outage ends with late receipts');
+});
+
+t.test('[WHY-31] one refusal of an expired token is an outage, until the token is served or changed', async (t) => {
+  const expiry = { words: 'token ledger expired at noon', remedy: 'rotate it' };
+  const repairs = [
+    (node: Node) => node.answer('ledger', SERVED, 'block'),
+    (node: Node) => node.meter.judge.updateTokens(new Map([['ledger', 'a rotated record']])),
+    (node: Node) => node.meter.judge.updateTokens(new Map()),
+  ];
+  for (const repair of repairs) {
+    const node = new Node();
+    node.meter.judge.recordExpiry('ledger', { kind: 'receipt', expiry });
+    t.match(
+      node.run(600, () => node.answer('bob', SERVED)),
+      { level: 'stopped', headline: `a does not serve its users: ${expiry.words}`, action: expiry.remedy },
+    );
+    repair(node);
+    t.equal(node.run(1).level, 'well');
+  }
+});
+
+t.test('[WHY-31] a node without tokens counts its callers as its own, but not their mistakes', async (t) => {
+  const statusAfter = (act: (meter: ServiceMeter) => unknown) => {
+    const node = new Node();
+    node.meter.judge.updateTokens(new Map());
+    return node.run(30, () => act(node.meter));
+  };
+  const getting = (result: string) => statusAfter((meter) => meter.beginRequest('guest', 'receipt').end(result));
+  t.match(getting(SERVED).headline, /^healthy/);
+  t.equal(
+    getting('internal').headline,
+    'a does not serve its users: its callers got no receipt, and the answer is `internal`',
+  );
+  for (const result of ['busy', 'not-granted', 'body-empty']) t.match(getting(result).headline, /^idle/, result);
+  t.match(statusAfter((meter) => meter.beginRequest('guest', 'value')).headline, /^idle/, 'reads that wait');
+  t.match(statusAfter((meter) => meter.beginRequest('browser', 'block').end(SERVED)).headline, /^idle/, 'browsing');
+});
+
+t.test('[WHY-31] one rule sorts every answer of both APIs', async (t) => {
+  const steering = /^(pooled|queued|known|expired|sequence-.*)$/;
+  const ofApp = ['no-funds', 'app-threw', 'limit-key-bytes'].map(classifyAppAnswer);
+  const answers = [...Object.keys(problems), ...admissionCodes.filter((code) => !steering.test(code)), ...ofApp];
+  const failing = (name: string) => [...new Set(answers)].filter((code) => mustOperatorRepair(code, 'receipt', name));
+  const ofEverybody = failing(CALLERS);
+
+  const unavailable = Object.entries(problems).flatMap(([code, [status]]) => ([500, 503].includes(status) ? code : []));
+  const atWill = ['block-pending', 'busy', 'reads-full'];
+  t.strictSame(ofEverybody, [...unavailable.filter((code) => !atWill.includes(code)), 'app-threw']);
+  t.strictSame(
+    failing('ledger')
+      .filter((code) => !ofEverybody.includes(code))
+      .sort(),
+    [
+      'busy',
+      'host-unknown',
+      'not-granted',
+      'origin-refused',
+      'position-foreign',
+      'position-pruned',
+      'reads-full',
+      'role-not-served',
+    ],
+  );
+  t.notOk(mustOperatorRepair('app-threw', 'value', 'ledger'), 'a query that throws');
+  t.ok(mustOperatorRepair('unheard-of', 'block', CALLERS), 'an unforeseen answer');
 });
 
 t.test('[WHY-32] a second outage with another cause is a second incident', async (t) => {
@@ -237,19 +332,11 @@ t.test("[WHY-27] other users and other nodes' checks never make this node red, n
   const health = { ...node.selfReport.health!, code: 'stopped' } as const;
   node.ofOthers = () => ({ service: theirs.collectFigures(0, 0), health });
   const answerAll = (result: string) => () => {
-    for (const user of ['x', 'y', 'z']) theirs.beginRequest(user, 'receipt').end(result);
+    for (const user of ['x', 'y', 'z']) theirs.beginRequest({ name: user }, 'receipt').end(result);
   };
 
   t.match(node.run(2, answerAll(SERVED)), { code: 'served', level: 'well', headline: /^idle: a is ready/ });
-  t.match(node.run(30, answerAll('app-threw')), {
-    code: 'stopped',
-    level: 'warning',
-    headline: /^degraded: a is ready, but 3 of 3 users/,
-    node: { code: 'idle' },
-  });
-
-  const failAll = () => [answerAll('app-threw')(), node.answer('ledger', 'app-threw')];
-  t.match(node.run(12, failAll), { level: 'stopped', headline: /^users are not served.*the application throws/ });
+  t.match(node.run(30, answerAll('app-threw')), { level: 'well', headline: /^idle: a is ready/ });
 });
 
 t.test('[WHY-27] green needs a green network, and its outage is red without users', async (t) => {
@@ -282,11 +369,11 @@ t.test('a report of release 0.5 has no checks, and one of a later release may ha
   const asOlder = () => node.status({ ...node.selfReport, health: undefined });
   node.answer('ledger', SERVED);
   t.match(asOlder().headline, /^healthy: own/);
-  node.run(12, () => node.answer('ledger', 'not-granted'));
-  t.match(asOlder(), { level: 'warning', headline: /^degraded: .*ledger got no receipt/ });
 
   const report = node.selfReport;
   t.strictSame(decodeReport(encodeReport(report))?.health, report.health);
+  const sent = JSON.parse(new TextDecoder().decode(encodeReport(report)));
+  t.strictSame(sent.service.requests[0].users, [], 'release 0.5 requires the field');
   const later = decodeReport(encodeReport(Object.assign(report, { health: { code: 'new' } })));
   t.match(later, { version: '1', health: undefined });
 });
@@ -302,6 +389,7 @@ t.test('[WHY-32] each warning has a check, which alerts only after its holding t
     ['network-degraded', 'well', { network: { code: 'slow', mayFail: 1, quorum: 3 } }],
     ['no-failure-tolerated', 'well', { network: { code: 'idle', mayFail: 0, quorum: 3 } }],
     ['requests-keep-failing', 'well', { lastFailure: { kind: 'receipt', answer: 'busy', msAgo: 100_000 } }],
+    ['timer-threw', 'warning', { timerThrewMsAgo: 100_000 }],
     ['reader-lags', 'well', { laggingReaders: ['ledger'] }],
     ['view-changes', 'well', { viewChanges: 6 }],
     ['app-restarts', 'well', { appRestarts: 4 }],

@@ -336,10 +336,6 @@ const sentences: readonly (readonly [Cause, string])[] = [
     { code: 'log-pinned', who: ids(2), since: null, stage: 'durable', height: 7 },
     'the log of east exceeds its limits, because the application has not stored the blocks above height 7',
   ],
-  [
-    { code: 'readers-wait', who: ids(2), since: null, name: 'shop', open: 200 },
-    'the readers of the user shop keep 200 reads waiting at east',
-  ],
   [{ code: 'uplink-full', who: ids(2), since: null }, 'the uplink of east is full'],
   [{ code: 'uplink-full', who: ids(1, 2), since: null }, 'the uplinks of south and east are full'],
   [
@@ -378,7 +374,6 @@ const sentences: readonly (readonly [Cause, string])[] = [
   ],
   [{ code: 'unproved', who: [asReplicaId(1)], since: null }, 'too few members sign the state of south'],
   [{ code: 'not-signing', who: [asReplicaId(1)], since: null }, 'south answers and has not signed the state recently'],
-  [{ code: 'requests-fail', who: [asReplicaId(1)], since: null, answer: 'not-granted' }, 'the answer is `not-granted`'],
   [
     { code: 'app-split', who: ids(3), since: null, height: 7, groups: [ids(0, 1, 2), ids(3)], without: [], need: 3 },
     'the application of west differs from those of north, south and east, first seen at height 7',
@@ -454,7 +449,6 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     'app-slow': 'look',
     unproved: 'look',
     'not-signing': 'look',
-    'requests-fail': 'answer',
     'clock-off': 'clock',
     'proposal-misdated': 'wait',
     'votes-missing': 'look',
@@ -466,7 +460,6 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     stalled: 'disk',
     'member-away': 'start',
     throttled: 'look',
-    'readers-wait': 'spread',
     'uplink-full': 'widen',
     'uplink-slow': 'uplink',
     'not-voting': 'look',
@@ -488,7 +481,6 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     'app-missing',
     'app-code',
     'not-signing',
-    'requests-fail',
     'recording-missing',
     'asks-alone',
     'cut-off',

@@ -79,8 +79,8 @@ t.test('a status gives one signal about the network, and one about the node', as
     Object.values(signalsOf({ level, service: { code: service }, ...(node && { node: { code: node } }) })).join(' ');
   t.equal(signals('well', 'served', 'idle'), 'green green');
   t.equal(signals('warning', 'served', 'served'), 'green green', 'a warning hides no green');
-  t.equal(signals('warning', 'served', 'partial'), 'green amber');
-  t.equal(signals('stopped', 'served', 'stopped'), 'green red');
+  t.equal(signals('warning', 'served', 'partial'), 'amber amber', 'only the node judges its users');
+  t.equal(signals('stopped', 'served', 'stopped'), 'amber red');
   t.equal(signals('warning', 'stopped', 'served'), 'red amber', "the node's amber hides no red of the network");
   t.equal(signals('stopped', 'unknown'), 'red red', 'release 0.5');
 });

@@ -32,7 +32,7 @@ const cause = findingSchema.loose().extend({
   since: z.number().nullable(),
   by: texts.describe('The members that report the cause. Empty if it follows from all reports together.'),
   isClaim: z.boolean().describe('True if too few members say so to rule out a lie.'),
-  action: z.looseObject({ code: z.enum(actionCodes), who: texts, count: int, words: text }).nullable(),
+  action: z.looseObject({ code: z.enum(actionCodes).catch('look'), who: texts, count: int, words: text }).nullable(),
 });
 
 const service = z.object({
@@ -40,8 +40,6 @@ const service = z.object({
   waitingMs: int.describe('The wait of the oldest submission.'),
   commitMs: int.nullable().describe('From submission to decision, in the last seconds.'),
   usualMs: int.nullable().describe("The same, in this network's past."),
-  users: int.describe('At least this many users have asked for something in the last seconds.'),
-  unserved: int.describe('At least this many of them fail or are overdue.'),
 });
 
 const app = z.object({

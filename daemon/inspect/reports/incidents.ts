@@ -20,7 +20,8 @@
 //
 // One event, such as a rolling upgrade, has many causes in a row. So brief warnings within a minute are told as one.
 // A trouble that still lasts is named after its own cause, and takes in only warnings about the same members.
-// Otherwise a member that is down now would hide behind one that is back.
+// Otherwise a member that is down now would hide behind one that is back. A warning that users did not notice is told
+// only for the time before and after an outage.
 //
 // Example: of four members, three report an outage with waits of 20 s, 21 s and 900 s.
 // The confirmed incident shows 21 s.
@@ -29,7 +30,7 @@ import { z } from 'zod';
 import { printable, printableUpTo } from '../../../protocol/base/printable.ts';
 import { withOnlyFieldsOf } from '../answer-fields.ts';
 import { type ServiceCode, serviceCodes } from '../why/health-types.ts';
-import { formatDuration, pluralize } from '../why/words.ts';
+import { formatDuration } from '../why/words.ts';
 import type { NetworkOverview } from './feed.ts';
 
 export const INCIDENTS_MAX = 100;
@@ -62,7 +63,7 @@ const incidentSchema = z.object({
   words: z.string().max(WORDS_MAX),
   service: z.enum(serviceCodes).nullable().describe('The worst health status. Null while the node did not run.'),
   waitedMs: count.describe('The longest wait.'),
-  unserved: count.describe('The most users that were not served at one time.'),
+  unserved: count.describe('Always 0. Release 0.5 requires this field.'),
 });
 
 /** The list of one node, on disk and on the wire. `at` is that node's present time. */
@@ -99,9 +100,7 @@ function feltStatusOf({ level, service, node }: Pick<NetworkOverview, 'level' | 
   if (node === undefined) return service.code;
   if (level === 'stopped') return node.code;
 
-  // Without an outage here, the failures of other users are no more than `partial`.
-  const doUsersFail = service.code === 'stopped' || node.checks.some(({ code }) => code === 'users-fail');
-  return doUsersFail ? 'partial' : service.code;
+  return node.checks.some(({ code }) => code === 'users-fail') ? 'partial' : service.code;
 }
 
 interface OpenIncident {
@@ -166,7 +165,7 @@ export class IncidentTracker {
         service.code === 'uncertified' ? (state?.waitingMs ?? 0) : 0,
       ];
       const felt = { service: feltStatusOf(overview), waitedMs: Math.round(Math.max(...waits)) };
-      const seen = { ...span, level, ...named, ...felt, unserved: service.unserved };
+      const seen = { ...span, level, ...named, ...felt, unserved: 0 };
 
       if (level === 'stopped' && node?.failingMs) this.#recordOwnOutage(seen, ms, node.failingMs);
       else this.#openOrExtendIncident(seen, ms);
@@ -211,7 +210,6 @@ export class IncidentTracker {
     if (serviceRankOf(seen.service) > serviceRankOf(incident.service)) incident.service = seen.service;
     incident.ended = seen.ended;
     incident.waitedMs = Math.max(incident.waitedMs, seen.waitedMs);
-    incident.unserved = Math.max(incident.unserved, seen.unserved);
 
     open.troubleMs += ms;
     const hasJustBecomeIncident = open.troubleMs >= TROUBLE_MS_MIN && open.troubleMs - ms < TROUBLE_MS_MIN;
@@ -300,7 +298,7 @@ export function mergeIncidentLists(
       words: printableUpTo(WORDS_MAX)(agreed.join('; ')),
       service: serviceCodes[highestConfirmed((each) => serviceRankOf(each.service))] ?? null,
       waitedMs: highestConfirmed((each) => each.waitedMs),
-      unserved: highestConfirmed((each) => each.unserved),
+      unserved: 0,
     };
 
     const accordingTo = group.length < oneHonest ? group.map(({ by }) => by) : [];
@@ -312,10 +310,26 @@ export function mergeIncidentLists(
     });
   });
 
-  return {
-    at: now,
-    incidents: mergeBriefWarnings(incidents).sort((a, b) => isClaim(a) - isClaim(b) || b.ended - a.ended),
-  };
+  const events = mergeBriefWarnings(incidents);
+  const parts = events.flatMap((event) =>
+    severityOf(event) === 0 && event.service ? cutOutages(event, events) : event,
+  );
+  return { at: now, incidents: parts.sort((a, b) => isClaim(a) - isClaim(b) || b.ended - a.ended) };
+}
+
+/** [WHY-32] Returns the parts of a warning that lie outside the outages. A claimed outage cuts no confirmed warning. */
+function cutOutages(warning: MergedIncident, events: readonly MergedIncident[]): MergedIncident[] {
+  const outages = events.filter(
+    ({ level, began, ended }) => level === 'stopped' && began < warning.ended && ended > warning.began,
+  );
+  const outage = outages.find((each) => isClaim(each) <= isClaim(warning));
+  if (outage === undefined) return [outages.length > 0 ? { ...warning, felt: 'a quorum worked' } : warning];
+
+  const parts = [
+    { ...warning, ended: outage.began, isOpen: false },
+    { ...warning, began: outage.ended },
+  ];
+  return parts.flatMap((part) => (durationOf(part) < TROUBLE_MS_MIN ? [] : cutOutages(part, events)));
 }
 
 type MergedIncident = z.output<typeof mergedIncidentSchema>;
@@ -358,7 +372,6 @@ function joinIncidents(event: MergedIncident, part: MergedIncident): MergedIncid
     words: others.length > 0 ? `${event.words}; then ${splitClauses(part.words)[0]}`.slice(0, WORDS_MAX) : event.words,
     service: serviceRankOf(part.service) > serviceRankOf(event.service) ? part.service : event.service,
     waitedMs: Math.max(event.waitedMs, part.waitedMs),
-    unserved: Math.max(event.unserved, part.unserved),
   };
   return { ...both, felt: describeUserImpact(both) };
 }
@@ -375,9 +388,9 @@ const USER_IMPACT: Record<ServiceCode, string> = {
 };
 
 function describeUserImpact(incident: StoredIncident): string {
-  const { service, waitedMs, unserved } = incident;
+  const { service, waitedMs } = incident;
   if (service === null) return 'its users were not served';
   const waited =
     severityOf(incident) > 0 && waitedMs >= 1_000 ? `, a submission waited at least ${formatDuration(waitedMs)}` : '';
-  return `${USER_IMPACT[service]}${waited}${unserved > 0 ? `, at least ${pluralize(unserved, 'user')} failed` : ''}`;
+  return `${USER_IMPACT[service]}${waited}`;
 }

@@ -45,6 +45,7 @@ import { isFault } from '../why/diagnosis.ts';
 import { assessHealth, healthStatusOf } from '../why/health.ts';
 import type { DescribedCause, HealthAssessment } from '../why/health-types.ts';
 import { computeFailureMargin } from '../why/margin.ts';
+import { joinNames } from '../why/phrases.ts';
 import { median } from '../why/service.ts';
 import { Convictions } from './convictions.ts';
 import type { Finding, NetworkOverview } from './feed.ts';
@@ -80,9 +81,24 @@ export interface OverviewParts {
   readonly crypto?: Crypto;
 }
 
-/** Returns the assessment with another status, which does not follow from the results of users. */
-function overrule(assessment: HealthAssessment, code: 'stopped' | 'unknown', words: string): HealthAssessment {
-  return { ...assessment, code, words, detail: words, isOutage: code === 'stopped', isOfUsers: false };
+/** Returns the assessment with another status, which does not follow from the weighed reports. */
+function overrule(assessment: HealthAssessment, code: HealthAssessment['code'], words: string): HealthAssessment {
+  return { ...assessment, code, words, isOutage: code === 'stopped' };
+}
+
+const isServing = ({ code }: HealthAssessment): boolean => code === 'idle' || code === 'served';
+
+/** [WHY-34] A health checker without an own node repeats which members say that their users fail, in its own words. */
+function withFailingMembers(assessment: HealthAssessment, who: readonly string[]): HealthAssessment {
+  if (who.length === 0 || !isServing(assessment)) return assessment;
+
+  const words = `${joinNames(who)} ${who.length === 1 ? 'reports that its' : 'report that their'} own users fail`;
+  const cause = findingToCause(
+    { code: 'users-fail', who: [...who], words },
+    `run \`synod why\` in the folder of ${who[0]}`,
+  );
+  const causes = [...assessment.causes.filter(isFault), cause, ...assessment.causes.filter((each) => !isFault(each))];
+  return { ...overrule(assessment, 'partial', 'some users are not served'), causes };
 }
 
 export class OverviewBuilder {
@@ -140,7 +156,7 @@ export class OverviewBuilder {
     );
 
     const ofNetwork = this.#assessHealth(answers, reports, findings, liars, now);
-    const judgement = this.#debouncer.debounce(this.#addOwnNode(ofNetwork, own), now);
+    const judgement = this.#debouncer.debounce(this.#addUsers(ofNetwork, reports, own), now);
     const { code, figures, causes, margin, network, node } = judgement;
 
     const lead = median(reports, ({ explanation }) => explanation.view + explanation.primary / document.members.length);
@@ -174,11 +190,22 @@ export class OverviewBuilder {
     return overview;
   }
 
-  #addOwnNode(ofNetwork: HealthAssessment, own: MemberAnswer | undefined): HealthAssessment {
+  /** Adds how the health checker's own node judges its users. Without an own node, adds the members' judgements. */
+  #addUsers(
+    ofNetwork: HealthAssessment,
+    reports: readonly SelfReport[],
+    own: MemberAnswer | undefined,
+  ): HealthAssessment {
     const { localNode: name } = this.#parts;
-    if (own === undefined || name === undefined) return ofNetwork;
-
     const { members, protocol } = this.#healthChecker.document;
+    if (own === undefined || name === undefined) {
+      const failing = reports.filter(({ health }) => health?.checks.some(({ code }) => code === 'users-fail'));
+      return withFailingMembers(
+        ofNetwork,
+        failing.map(({ explanation }) => members[explanation.self]!.name),
+      );
+    }
+
     const report = own.report ?? own.observerReport ?? null;
     const node = { name, members: members.map((member) => member.name), protocol, report, problem: own.problem };
     return assessHealthAtNode(ofNetwork, node);
@@ -225,21 +252,22 @@ export class OverviewBuilder {
     // A member that only this health checker cannot use comes last, because the network is not affected.
     const unheard = assessment.causes.filter(({ code }) => code === 'recording-missing');
     const reported = assessment.causes.filter((each) => !unheard.includes(each));
-    const ranksLast = (cause: { code: string }) =>
-      !isFault(cause) && (cause.code === 'uplink-full' || /served|idle/.test(assessment.code));
     const ranksFirst = ({ code }: Finding) => code === 'fork' || (code !== 'accused' && !assessment.isOutage);
     const causes = [
       ...findings.filter(ranksFirst).map((each) => findingToCause(each)),
       ...[...answers].flatMap(([name, answer]) => observingMemberCause(name, answer) ?? []),
-      ...reported.filter((cause) => !ranksLast(cause)),
+      ...reported.filter(isFault),
       ...findings.filter((each) => !ranksFirst(each)).map((each) => findingToCause(each)),
       ...unheard.flatMap(({ who }) => who).map((name) => findingToCause(missingReportFinding(name, answers))),
-      ...reported.filter(ranksLast),
+      ...reported.filter((cause) => !isFault(cause)),
     ];
 
-    // Only a proof overrules what users get.
-    const isFork = causes[0]?.code === 'fork';
-    return { ...(isFork ? overrule(assessment, 'stopped', 'no receipt can be trusted') : assessment), margin, causes };
+    const judged = { ...assessment, margin, causes };
+    if (causes[0]?.code === 'fork') return overrule(judged, 'stopped', 'no receipt can be trusted');
+
+    // [WHY-26] A recent success or block may date from before the votes went missing.
+    const lacksVotes = isServing(judged) && voting.length < quorumsOf(document).quorum;
+    return lacksVotes ? overrule(judged, 'slow', 'users must wait, because too few members vote') : judged;
   }
 
   #appendFeedEntries(overview: NetworkOverview, reports: readonly SelfReport[]): void {

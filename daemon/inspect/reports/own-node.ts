@@ -7,10 +7,9 @@
 //   3. Any other cause, of the node or of the network, makes the status amber.
 //   4. The status is green. Only the successes at this node make it "healthy".
 //
-// Any issuer can make three users, so an outage that only failing users show is confirmed here only if the node's own
-// users fail too. The lists of other nodes are their own claims, and are never read.
+// Other nodes' judgements of themselves are never read here, so another firm's users change nothing.
 //
-// Example: another firm's ledger is served at node-1, and our ledger's grant has ended. The network is `partial`. At
+// Example: another firm's ledger is served at node-1, and our ledger's grant has ended. The network is `served`. At
 // node-0 the status is red: "node-0 does not serve its users: ledger got no receipt, and the answer is `not-granted`".
 
 import type { Protocol } from '../../../protocol/base/modes.ts';
@@ -49,9 +48,7 @@ export function assessHealthAtNode(given: HealthAssessment, node: OwnNode): Heal
   const { blocking, others } = orderCauses(network, checks, node, facts);
   const atNode = { name, checks, failingMs: health.failingMs, activity: health.activity, isAtFault: false };
 
-  const doOwnUsersFail = health.code === 'stopped' && checks[0]?.code === 'users-fail';
-  const isConfirmedOutage = network.isOutage && network.code !== 'unknown' && (!network.isOfUsers || doOwnUsersFail);
-  if (isConfirmedOutage) {
+  if (network.isOutage && network.code !== 'unknown') {
     const causes = [...network.causes, ...[...blocking, ...others].filter((each) => !network.causes.includes(each))];
     return { ...network, causes, node: { ...atNode, code: network.code } };
   }
@@ -87,15 +84,11 @@ function orderCauses(
   const degrading = checks.filter((check) => check.effect === 'degrades' && !isWeighed(check)).map(causeOf);
 
   const isRepeated = (cause: DescribedCause) =>
-    blocking.some((own) => own === cause || own.words === cause.words || isSameTrouble(own, cause, name));
+    blocking.some(
+      (own) => own === cause || own.words === cause.words || [own, cause].every(({ code }) => code === 'read-refused'),
+    );
   const others = [...network.causes.filter((cause) => !isRepeated(cause)), ...degrading];
   return { blocking, others: [...others.filter(isFault), ...others.filter((cause) => !isFault(cause))] };
-}
-
-/** True if the network's cause says no more than the node's own. */
-function isSameTrouble(own: DescribedCause, ofNetwork: DescribedCause, name: string): boolean {
-  if (own.code === 'users-fail') return ofNetwork.code === 'requests-fail' && `${ofNetwork.who}` === name;
-  return own.code === 'read-refused' && ofNetwork.code === 'read-refused';
 }
 
 function checkToCause({ code, words, remedy }: FailingCheck, name: string): DescribedCause {

@@ -40,7 +40,7 @@ const schema = reportSchema.extend({
   sealingBacklog: count.optional(),
   /** The members that an observer reaches. */
   reach: z.object({ have: count, need: count, of: count, isCutOff: z.boolean() }).optional(),
-  /** Only the node's own health checkers read this, so a form that is unknown here must not spoil the report. */
+  /** A form that is unknown here must not spoil the report. */
   health: nodeHealthSchema.optional().catch(undefined),
   wallClock: count.optional(),
   /** The public keys that the node has loaded: `key`, and `nextKey` if it has one. Release 0.5 sends none. */
@@ -62,10 +62,20 @@ const schema = reportSchema.extend({
 export type SelfReport = Omit<z.output<typeof schema>, keyof Report | 'health'> &
   Report & { readonly health?: NodeHealth | undefined };
 
-export function encodeReport({ explanation, controls, certificate, header, evidence, ...rest }: SelfReport): Bytes {
+export function encodeReport({
+  explanation,
+  controls,
+  certificate,
+  header,
+  evidence,
+  service,
+  ...rest
+}: SelfReport): Bytes {
   return Buffer.from(
     JSON.stringify({
       ...rest,
+      // Release 0.5 refuses a report without `users`.
+      service: service && { ...service, requests: service.requests.map((each) => ({ ...each, users: [] })) },
       explanation: { ...explanation, hash: toHex(explanation.hash) },
       controls: controls.map((control) => toHex(control)),
       certificate: certificate && toHex(certificate),

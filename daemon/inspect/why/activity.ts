@@ -16,7 +16,7 @@ export const hasRecentSuccess = ({ lastSuccessMsAgo }: Activity): boolean =>
 
 /** Returns the last success at any of these nodes, and the later refusals, the commonest first. */
 export function combineActivity(nodes: readonly ServiceFigures[]): Activity {
-  const successMsAgo = Math.min(...nodes.flatMap(listSuccessAges));
+  const successMsAgo = Math.min(...nodes.flatMap(({ activity }) => activity?.lastSuccessMsAgo ?? []));
 
   const byCode = new Map<string, Activity['refusals'][number]>();
   for (const refusal of nodes.flatMap(({ activity }) => activity?.refusals ?? [])) {
@@ -38,14 +38,4 @@ export function combineActivity(nodes: readonly ServiceFigures[]): Activity {
     lastSuccessMsAgo: Number.isFinite(successMsAgo) ? successMsAgo : null,
     refusals: [...byCode.values()].sort((a, b) => b.count - a.count).slice(0, LISTED_REFUSALS),
   };
-}
-
-/** Returns the ages of the successes that a node reports. Release 0.4 shows them only in its lists of users. */
-function listSuccessAges({ activity, requests }: ServiceFigures): number[] {
-  if (activity !== undefined) return activity.lastSuccessMsAgo === null ? [] : [activity.lastSuccessMsAgo];
-
-  return requests.flatMap(({ users, habits = [] }) => [
-    ...users.flatMap(({ failure, ageMs }) => (failure ? [] : ageMs)),
-    ...habits.map(({ lastMsAgo }) => lastMsAgo),
-  ]);
 }

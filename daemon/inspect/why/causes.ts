@@ -22,8 +22,6 @@ export type ReplicaCause =
   | CauseBase<'throttled'>
   /** The uplinks of these members stay full. This limits the rate, and is no fault. */
   | CauseBase<'uplink-full'>
-  /** The user `name` keeps `open` reads waiting at this node. This is no fault either. */
-  | (CauseBase<'readers-wait'> & { readonly name: string; readonly open: number })
   /** This member's uplink carries `mbit` Mbit/s, which is well below the chain's `uplinkMbit`. */
   | (CauseBase<'uplink-slow'> & NonNullable<Report['slowUplink']>)
   /** A part of this node's stored data is damaged. */
@@ -172,8 +170,6 @@ export type NetworkCause =
   | (CauseBase<'app-missing'> & QuorumCount)
   /** These members report no trouble, but their signatures of the state do not arrive. */
   | CauseBase<'not-signing'>
-  /** Users of these members get this error. */
-  | (CauseBase<'requests-fail'> & { readonly answer: string })
   /** None of those that were asked answers. */
   | CauseBase<'unreachable'>;
 
@@ -214,7 +210,6 @@ export const actionCodes = [
   'start',
   'connect',
   'code',
-  'answer',
   'start-app',
   'look',
   'disk',
@@ -222,7 +217,6 @@ export const actionCodes = [
   'clock',
   'replace',
   'stop',
-  'spread',
   'widen',
   'uplink',
   'rebuild',
@@ -245,8 +239,6 @@ export interface Action {
   readonly reason?: ReasonCode;
   /** With `look`, for a suspected leader. */
   readonly leaderIs?: 'deciding' | 'stuck';
-  /** With `answer`. */
-  readonly answer?: string;
   /** With `repair`. */
   readonly part?: DamagePart;
   /** With `code`. */

@@ -24,7 +24,7 @@ import type { DescribedCause, ServiceCode } from './health-types.ts';
 import { CHECKS_MAX, type FailingCheck, type NodeHealth, toPrintableCheck } from './node-health.ts';
 import { isUnmeasuredDiskCause, toDescribedCause } from './ranking.ts';
 import type { Report } from './schema.ts';
-import { type Activity, classifyUsers, distinctValues, MEMORY_MS, overdueMs, type RequestKind } from './service.ts';
+import { type Activity, MEMORY_MS, overdueMs, type RequestKind } from './service.ts';
 import { createFormatter, formatDuration, joinNames, pluralize } from './words.ts';
 
 const MINUTE_MS = 60_000;
@@ -45,6 +45,8 @@ export interface FailingUsers {
   readonly answer: string;
   /** From the first failure to the last. */
   readonly ms: number;
+  /** Present if the user's token has expired. */
+  readonly expiry?: Finding;
 }
 
 export interface OwnUsers {
@@ -70,7 +72,7 @@ export interface NodeFacts {
   readonly members: readonly string[];
   readonly protocol?: Protocol | undefined;
   readonly report: Report;
-  /** Absent if the node has no own users. Then every success counts. */
+  /** Absent at an auxiliary, and for a report without a judgement. Then every success counts. */
   readonly users?: OwnUsers | undefined;
   /** Present if the last two calls have failed. `isCrowded`: other callers may have held the connections. */
   readonly selfRequest?: { readonly error: string; readonly ms: number; readonly isCrowded: boolean } | undefined;
@@ -83,7 +85,8 @@ export interface NodeFacts {
   readonly expiries?: { readonly token: string; readonly grant: string } | undefined;
   /** The network as of the last second. */
   readonly network?: { readonly code: ServiceCode; readonly mayFail: number; readonly quorum: number } | undefined;
-  /** The last failure of any known user that was not mild. */
+  readonly timerThrewMsAgo?: number | undefined;
+  /** The last failure of an own user. */
   readonly lastFailure?: { readonly kind: RequestKind; readonly answer: string; readonly msAgo: number } | undefined;
   /** The names of the tokens whose readers are behind (daemon/telemetry/reader-lag.ts). */
   readonly laggingReaders?: readonly string[] | undefined;
@@ -109,7 +112,6 @@ interface Check {
   readonly remedy?: string;
   /** The holding time of the check's alert. The default is a minute. */
   readonly alertAfterMs?: number;
-  readonly isOfReplica?: true;
 }
 
 const findCertificateWarning = (kind: string) => (facts: NodeFacts) =>
@@ -131,7 +133,7 @@ const blockingChecks: readonly Check[] = [
 const resultChecks: readonly Check[] = [
   {
     code: 'users-fail',
-    find: ({ users }) => users?.failing && describeFailingUsers(users.failing),
+    find: ({ users }) => users?.failing && (users.failing.expiry ?? describeFailingUsers(users.failing)),
     remedy: "look that answer up in docs/reference/errors.md, and read the node's log",
     alertAfterMs: 10_000,
   },
@@ -145,11 +147,10 @@ const resultChecks: readonly Check[] = [
 /** These checks make the status amber. */
 const degradingChecks: readonly Check[] = [
   {
-    code: 'requests-fail',
-    find: ({ report, users }) => !users?.failing && describeAnyFailingUsers(report),
-    remedy: 'look that answer up in docs/reference/errors.md',
-    alertAfterMs: 5 * MINUTE_MS,
-    isOfReplica: true,
+    code: 'timer-threw',
+    // Nobody retries a timer, so its exception is a lasting loss.
+    find: ({ timerThrewMsAgo = HOUR_MS }) => timerThrewMsAgo < 3 * MINUTE_MS && 'a timer of the ledger has thrown',
+    remedy: "read the exception in the application's log",
   },
   {
     code: 'http-crowded',
@@ -326,19 +327,11 @@ export const holdingTimes: ReadonlyMap<string, number> = new Map([
 /** Returns for how long a check must fail before its alert fires. */
 export const holdingMsOf = (code: string): number => holdingTimes.get(code) ?? MINUTE_MS;
 
-function describeFailingUsers({ names, kind, answer }: Omit<FailingUsers, 'ms'>): string {
+function describeFailingUsers({ names, kind, answer }: FailingUsers): string | Finding {
   const lack = `${joinNames(names)} got no ${kind}`;
+  const remedy = "compare the exception in the application's log with the last settings (`synod change list`)";
+  if (answer === 'app-threw') return { words: `${lack}, because the application throws (\`app-threw\`)`, remedy };
   return answer === 'overdue' ? `${lack} in time` : `${lack}, and the answer is \`${answer}\``;
-}
-
-/** Returns a sentence if any known user fails at this node, own or not. */
-function describeAnyFailingUsers({ service, explanation: { self } }: Report): string | null {
-  for (const { kind, users } of service?.requests ?? []) {
-    const seen = users.map((user) => ({ ...user, id: self }));
-    const { failing, answer } = classifyUsers(seen, (some) => some.length > 0);
-    if (failing.length > 0) return describeFailingUsers({ names: distinctValues(failing, 'name'), kind, answer });
-  }
-  return null;
 }
 
 /** True if the node leaves this state by itself. Such a state is an outage only if users fail meanwhile. */
@@ -371,10 +364,7 @@ export function describeReplicaCauses({ report, name, members, protocol }: NodeF
 /** Returns the checks that fail, the likeliest cause first. None is alerting yet, because that needs a history. */
 function listFailingChecks(facts: NodeFacts): FailingCheck[] {
   const { report, name } = facts;
-  // Waiting readers are a user's choice, and neither a fault nor a trend.
-  const causes = describeReplicaCauses(facts).filter(
-    ([cause]) => cause.code !== 'readers-wait' && !isUnmeasuredDiskCause(cause, report),
-  );
+  const causes = describeReplicaCauses(facts).filter(([cause]) => !isUnmeasuredDiskCause(cause, report));
   const ofReplica = causes.map(([cause, { code, words, who, action }]): FailingCheck => {
     const effectIfReady = isFault(cause) ? 'degrades' : 'warns';
     return {
@@ -401,12 +391,12 @@ function listFailingChecks(facts: NodeFacts): FailingCheck[] {
 }
 
 function runChecks(checks: readonly Check[], facts: NodeFacts, effect: FailingCheck['effect']): FailingCheck[] {
-  return checks.flatMap(({ code, find, remedy: usualRemedy = '', isOfReplica = false }) => {
+  return checks.flatMap(({ code, find, remedy: usualRemedy = '' }) => {
     const found = find(facts);
     if (!found) return [];
 
     const { words, remedy = usualRemedy, peers = [] }: Finding = typeof found === 'string' ? { words: found } : found;
-    return { code, words, remedy, peers, effect, isOfReplica, isAlerting: false };
+    return { code, words, remedy, peers, effect, isOfReplica: false, isAlerting: false };
   });
 }
 

@@ -68,8 +68,7 @@ export function findNotReadyCause(causes: readonly Cause[], { explanation: { at,
 }
 
 /** False for a cause that leaves a replica healthy. */
-export const isFault = ({ code }: { readonly code: string }): boolean =>
-  code !== 'uplink-full' && code !== 'readers-wait';
+export const isFault = ({ code }: { readonly code: string }): boolean => code !== 'uplink-full';
 
 export function diagnose(report: Report): Diagnosis {
   const { explanation, draining } = report;
@@ -86,8 +85,6 @@ export function diagnose(report: Report): Diagnosis {
   if (report.slowUplink)
     causes.push({ code: 'uplink-slow', who: [explanation.self], since: null, ...report.slowUplink });
   else if (report.isUplinkFull) causes.push({ code: 'uplink-full', who: [explanation.self], since: null });
-  if (report.service?.readers)
-    causes.push({ code: 'readers-wait', who: [explanation.self], since: null, ...report.service.readers });
 
   const answering = explanation.peers.filter((peer) => isPeerResponsive(explanation, peer));
   return {
@@ -489,7 +486,6 @@ export function actionForCause(cause: Cause): Action | null {
 const plainActions: readonly (readonly [ActionCode, ...CauseCode[]])[] = [
   ['start', 'unreachable', 'member-away'],
   ['connect', 'split', 'cut-off', 'observer-cut-off', 'link-down'],
-  ['spread', 'readers-wait'],
   ['widen', 'uplink-full'],
   ['uplink', 'uplink-slow'],
   ['disk', 'disk-slow'],
@@ -537,8 +533,6 @@ function defaultActionFor(cause: Cause): Action | null {
       return { ...actionOnAllMembers('repair'), part: cause.part };
     case 'log-pinned':
       return actionOnAllMembers(cause.stage === 'whole' ? 'export' : 'store');
-    case 'requests-fail':
-      return { ...actionOnAllMembers('answer'), answer: cause.answer };
     case 'application':
       if (cause.stage === 'stopped') return actionOnAllMembers('start-app');
       if (cause.pauseReason !== undefined) return { ...actionOnAllMembers('code'), about: cause.pauseReason };

@@ -11,16 +11,7 @@ import type { Diagnosis } from './diagnosis.ts';
 import type { HealthInput, NetworkFigures } from './health-types.ts';
 import type { NetworkDiagnosis } from './network.ts';
 import type { Report } from './schema.ts';
-import {
-  classifyUsers,
-  distinctValues,
-  groupByName,
-  median,
-  overdueMs,
-  requestKinds,
-  type SeenUser,
-  type ServiceFigures,
-} from './service.ts';
+import { median, overdueMs, type ServiceFigures } from './service.ts';
 import type { Formatter } from './words.ts';
 
 /** A member that gave a report. */
@@ -32,6 +23,8 @@ export interface Witness {
 }
 
 export type Members = readonly Pick<Witness, 'id'>[];
+
+export const distinctIds = (some: Members): ReplicaId[] => [...new Set(some.map(({ id }) => id))];
 
 /**
  * Weighs the reports. [WHY-15] A statement is a fact if it comes from the local node, or from at least f + 1 members.
@@ -46,8 +39,6 @@ export class MemberReports {
   readonly overdueMs: number;
   /** The time since the network is known to have ordered anything. */
   readonly quietMs: number;
-  /** For each kind of request. */
-  readonly users;
 
   constructor(input: HealthInput, all: readonly Witness[], network: NetworkDiagnosis, formatter: Formatter) {
     const { quorum, oneHonest } = quorumsAmong(input.protocol, input.names.length);
@@ -61,11 +52,6 @@ export class MemberReports {
 
     const reported = -this.highestConfirmed((each) => -quietMsOf(each), Number.NEGATIVE_INFINITY);
     this.quietMs = Math.min(reported, input.doubt?.provenMsAgo ?? reported);
-
-    this.users = requestKinds.map((kind) => {
-      const seen = all.flatMap((each) => requestsOf(each, kind)?.users.map((user) => ({ ...user, id: each.id })) ?? []);
-      return { kind, seen, ...classifyUsers(seen, (some) => this.areEnoughWitnesses(some)) };
-    });
   }
 
   networkFigures(): NetworkFigures {
@@ -78,20 +64,7 @@ export class MemberReports {
       commitMs: medianReceiptTime('ms'),
       usualMs: medianReceiptTime('usualMs'),
       waitingMs: this.highestConfirmed(({ service }) => service.waitingMs),
-      users: this.countConfirmedUsers(this.users.flatMap(({ seen }) => seen)),
-      unserved: this.countConfirmedUsers(this.users.flatMap(({ failing }) => failing)),
     };
-  }
-
-  /** Returns a number of users that is a fact: each of f members may have invented the users that too few confirm. */
-  countConfirmedUsers(seen: readonly SeenUser[]): number {
-    const users = groupByName(seen);
-    const doubtful = users
-      .filter((same) => !this.areEnoughWitnesses(same))
-      .flatMap((same) => distinctValues(same, 'id'));
-    const counts = this.all.map(({ id }) => doubtful.filter((each) => each === id).length).sort((a, b) => b - a);
-    const invented = counts.slice(0, this.oneHonest - 1).reduce((sum, count) => sum + count, 0);
-    return Math.max(users.length - invented, users.filter((same) => this.areEnoughWitnesses(same)).length);
   }
 
   /** Marks a `cut-off` cause as a claim if too few of the remaining members say that they go on. */
@@ -109,7 +82,7 @@ export class MemberReports {
   }
 
   areEnoughWitnesses(some: Members): boolean {
-    return distinctValues(some, 'id').length >= this.oneHonest || some.some(({ id }) => this.#isLocalNode(id));
+    return distinctIds(some).length >= this.oneHonest || some.some(({ id }) => this.#isLocalNode(id));
   }
 
   /** True if these members and the stopped ones leave too few for a quorum. */
@@ -129,4 +102,4 @@ export class MemberReports {
 }
 
 const quietMsOf = ({ service }: Witness): number => service.quietMs ?? Number.POSITIVE_INFINITY;
-export const requestsOf = ({ service }: Witness, kind: string) => service.requests.find((each) => each.kind === kind);
+const requestsOf = ({ service }: Witness, kind: string) => service.requests.find((each) => each.kind === kind);

@@ -51,13 +51,11 @@ export interface DescribedCause {
   readonly action: (Omit<Action, 'who'> & { readonly who: readonly string[]; readonly words: string }) | null;
 }
 
-/** The figures about the users of the whole network. ../reports/feed.ts describes the fields. */
+/** The figures about the submissions of the whole network. ../reports/feed.ts describes the fields. */
 export interface NetworkFigures {
   readonly commitMs: number | null;
   readonly usualMs: number | null;
   readonly waitingMs: number;
-  readonly users: number;
-  readonly unserved: number;
 }
 
 /** The health checker's own node. ../reports/feed.ts describes the first fields. */
@@ -78,14 +76,10 @@ export interface HealthAssessment {
   readonly node?: OwnNodeStatus;
   /** The first part of the headline, which says what users get. If they are served, the rest of a healthy headline. */
   readonly words: string;
-  /** `words` without the words that name the status, if it has any. */
-  readonly detail?: string;
   /** Decides between "healthy" and "idle". Absent unless the code is `idle` or `served`, and users are counted. */
   readonly activity?: Activity;
   /** True if somebody must act now. */
   readonly isOutage: boolean;
-  /** True if only the failures of users give the status. */
-  readonly isOfUsers?: boolean;
   readonly figures: NetworkFigures;
   /** The most important cause comes first. */
   readonly causes: readonly DescribedCause[];

@@ -4,11 +4,11 @@
 // `assessHealth` takes three steps: facts.ts weighs the reports, status.ts says what users get, and ranking.ts orders
 // the causes.
 //
-// One member's report is enough for `partial` and `slow`, and the headline then says whose report it is. So a liar can
-// cause a warning.
+// One member's report is enough for `slow`, and the headline then says whose report it is. So a liar can cause a
+// warning.
 //
-// Example: of four members, node-3 says that the users a, b and c have waited for 20 s. The other three decided a block
-// a moment ago. The status is `partial`: "3 of 3 users (a, b and c) get no receipt at node-3 (by its own report)".
+// Example: of four members, node-3 says that a submission has waited for 20 s. The other three decided a block a moment
+// ago. The status is `slow`: "users of node-3 wait 20.0 s (by its own report)".
 //
 // The other main files of this folder:
 //   activity.ts   decides between "healthy" and "idle"
@@ -17,7 +17,7 @@
 //   checks.ts     whether one node serves its own users, and its list of checks
 //   diagnosis.ts  the causes that one replica's report shows
 //   network.ts    combines those causes, and finds the ones that only several reports show
-//   service.ts    the figures about users
+//   service.ts    the figures about requests
 //   words.ts      the sentences, with each protocol's terms from vocabulary.ts
 
 import { quorumsAmong } from '../../../protocol/base/modes.ts';
@@ -53,10 +53,10 @@ export function assessHealth(input: HealthInput): HealthAssessment {
   const voting = network.margin.voting.filter((id) => !useless.includes(id));
   const margin = computeFailureMargin(voting, { ...network.margin, quorum });
 
-  const { answers = [], ...service } = serviceStatusOf(reports, margin);
+  const service = serviceStatusOf(reports, margin);
   const causes = rankCauses(
     reports,
-    [...network.causes.filter(({ cause }) => !isSlowDiskCause(cause)), ...slowDisks, ...answers],
+    [...network.causes.filter(({ cause }) => !isSlowDiskCause(cause)), ...slowDisks],
     service.code,
   );
 
@@ -78,7 +78,7 @@ function estimateServiceFigures({ at, mempool, waits }: Explanation): ServiceFig
 
 /** Returns the sentence, and its colour. With a warning there is a cause, but no outage. */
 export function healthStatusOf(assessment: HealthAssessment) {
-  const { code, words, detail = words, isOutage, causes, node } = assessment;
+  const { code, words, isOutage, causes, node } = assessment;
   const [first] = causes;
   const action = first?.action?.words ?? null;
 
@@ -91,8 +91,7 @@ export function healthStatusOf(assessment: HealthAssessment) {
   if (code === 'idle' || code === 'served') return statusWhileNetworkServes(assessment, action);
 
   const level = isOutage ? 'stopped' : 'warning';
-  const own = node && `${node.name} ${node.code === 'served' ? 'serves its users' : 'is ready'}`;
-  const status = own && !isOutage ? `degraded: ${own}, but ${detail}` : words;
+  const status = node && !isOutage ? `degraded: ${words}` : words;
   if (first !== undefined && !nonBlockingCodes.includes(first.code))
     return makeStatus(level, `${status}: ${first.words}`, action);
   if (code === 'unknown') return makeStatus(level, first === undefined ? status : `${status}: ${first.words}`, action);

@@ -29,16 +29,12 @@ export const symptomCodes: readonly string[] = [
   'unproved',
 ] satisfies CauseCode[];
 
-/** These answers only say that a node cannot serve now, so another cause may say why. */
-const VAGUE_ANSWER =
-  /^(busy|app-unavailable|no-quorum|not-ordered|read-unconfirmed|draining|damaged|disk-low|mempool-full)$/;
-
 /** Nothing waits for these, so they explain no outage. */
 export const nonBlockingCodes: readonly string[] = ['clock-off', 'accused', 'log-pinned'];
 
 /** The order of the causes: a lower rank comes first. Only the order of the numbers matters. */
 const RANK = {
-  /** The users' own error, or a trouble of the applications while no state is certified. */
+  /** A trouble of the applications while no state is certified. */
   direct: 0,
   /** A cause that follows from no other. */
   root: 1,
@@ -47,26 +43,21 @@ const RANK = {
   symptom: 3,
   /** A lone root cause during an outage, if all root causes together concern too few members to explain it. */
   loneRootBesideOutage: 4,
-  /** Every stall makes reads wait, so readers explain a trouble only if nothing else does. */
-  readers: 4.5,
-  vagueAnswer: 5,
   /** Nothing waits for this cause. */
-  aside: 6,
+  aside: 5,
   /** An accusation that may be a lie. */
-  claim: 7,
+  claim: 6,
   /** A limit that is no fault: a full uplink. */
-  noFault: 8,
+  noFault: 7,
 } as const;
 
 /** Returns a lower number for a more important cause. */
 function rankOf({ cause, isClaim }: ReportedCause, service: ServiceCode): number {
-  if (cause.code === 'readers-wait' && service !== 'served' && service !== 'idle') return RANK.readers;
   if (!isFault(cause)) return RANK.noFault;
   if (isClaim) return RANK.claim;
   if (nonBlockingCodes.includes(cause.code) || (cause.code === 'disk-low' && !isStoppedByLowDisks(cause)))
     return RANK.aside;
   if (service === 'uncertified' && cause.code.startsWith('app')) return RANK.direct;
-  if (cause.code === 'requests-fail') return VAGUE_ANSWER.test(cause.answer) ? RANK.vagueAnswer : RANK.direct;
   return symptomCodes.includes(cause.code) ? RANK.symptom : RANK.root;
 }
 
@@ -122,8 +113,7 @@ export function rankCauses(
   const roots = causes.filter((reported) => rankOf(reported, service) === RANK.root);
   const troubled = new Set(roots.flatMap(({ cause }) => cause.who));
   // The network tolerates f members in trouble, so up to f of them do not explain an outage.
-  const isNothingOrdered = service === 'stopped' || (service === 'partial' && reports.quietMs > reports.overdueMs);
-  const isAside = isNothingOrdered && troubled.size < reports.oneHonest;
+  const isAside = service === 'stopped' && troubled.size < reports.oneHonest;
 
   const rank = (reported: ReportedCause) => {
     const sources = reported.cause.code === 'cut-off' ? reported.cause.who : reported.by;

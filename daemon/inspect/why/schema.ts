@@ -149,7 +149,7 @@ const explanationSchema = z.object({
 
 export const reportSchema = z.object({
   draining: z.boolean(),
-  service: serviceSchema.optional().describe("What this node's users get."),
+  service: serviceSchema.optional().describe("How long this node's requests take, and when the last one succeeded."),
   damage: z.array(damageSchema).max(damagePartNames.length).optional().describe('The parts that are damaged, or were.'),
   writingMs: count.describe('How long the current synced write has taken, or 0 if there is none.'),
   app: z

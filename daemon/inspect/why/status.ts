@@ -1,8 +1,9 @@
 // Says what users get. The rules are tried from the worst status to the best, and the first that applies counts.
 //
-// The status follows from two kinds of figures: what users got (service.ts), and each node's trial of itself, which
-// needs no users. The trial asks: is the node in a quorum that can order, does its application answer, and can it prove
-// a state? docs/reference/causes.md has the table that gives the status.
+// The status follows from two kinds of figures: how long requests wait (service.ts), and each node's trial of itself,
+// which needs no users. The trial asks: is the node in a quorum that can order, does its application answer, and can it
+// prove a state? docs/reference/causes.md has the table that gives the status. Failed requests do not count here,
+// because each node judges its own users (daemon/telemetry/own-users.ts).
 //
 // Only a user's recent success makes the status `served` (activity.ts).
 // This folder gets no more cases: a new outage must show in those two kinds of figures.
@@ -13,33 +14,26 @@
 import { hasLeader, isAuxiliary } from '../../../protocol/base/modes.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
 import { combineActivity, hasRecentSuccess } from './activity.ts';
-import type { CauseCode, ReportedCause } from './causes.ts';
+import type { CauseCode } from './causes.ts';
 import { isBetweenViews, isStoppedByLowDisks } from './diagnosis.ts';
-import type { MemberReports, Members, Witness } from './facts.ts';
+import { distinctIds, type MemberReports, type Members, type Witness } from './facts.ts';
 import type { HealthAssessment, ServiceCode } from './health-types.ts';
 import type { FailureMargin } from './margin.ts';
-import { distinctValues, isMildFailure, isSlow, median, OUTAGE_USERS, proofOverdueMs } from './service.ts';
-import { describeHealthy, formatDuration, joinMemberNames, joinNames, pluralize } from './words.ts';
+import { isSlow, median, proofOverdueMs } from './service.ts';
+import { describeHealthy, formatDuration, joinMemberNames } from './words.ts';
 
 /** A block this recent shows that the network orders now. */
 const ORDERING_MS = 1_500;
-/** Nearly all users fail if more than this many fail for each one that is served. */
-const NEARLY_ALL = 4;
 const stopCodes: readonly CauseCode[] = ['no-quorum', 'working-set', 'view-change'];
 const awayCodes: readonly CauseCode[] = ['member-away', 'cut-off', 'primary-silent'];
 
-type ServiceStatus = Pick<HealthAssessment, 'code' | 'words' | 'detail' | 'activity' | 'isOfUsers'> & {
-  readonly isOutage?: boolean;
-  readonly answers?: ReportedCause[];
-};
+type ServiceStatus = Pick<HealthAssessment, 'code' | 'words' | 'activity'> & { readonly isOutage?: boolean };
 
 const outageStatus = (code: ServiceCode, words: string): ServiceStatus => ({ code, words, isOutage: true });
-const slowStatus = (words: string): ServiceStatus => ({ code: 'slow', words: `slow, ${words}`, detail: words });
 
 export const serviceStatusOf = (reports: MemberReports, margin: FailureMargin): ServiceStatus =>
   statusIfNotOrdering(reports) ??
   statusIfNotProving(reports) ??
-  statusIfUsersFail(reports) ??
   statusIfDelayed(reports) ??
   healthyStatus(reports, margin);
 
@@ -85,35 +79,6 @@ function statusIfNotProving(reports: MemberReports): ServiceStatus | null {
   return reports.isQuorumLostWithout(failing) ? outageStatus('uncertified', 'no result can be proved') : null;
 }
 
-/** [WHY-23] Returns the status if users fail, for the kind of request that is worst off. Otherwise null. */
-function statusIfUsersFail(reports: MemberReports): ServiceStatus | null {
-  const all = reports.users.flatMap(({ kind, failing, served, answer }) => {
-    const names = distinctValues(failing, 'name');
-    const who = distinctValues(failing, 'id');
-    if (names.length === 0) return [];
-
-    const grave = failing.filter(({ failure }) => !isMildFailure(failure?.code));
-    const isNearlyAll =
-      reports.countConfirmedUsers(grave) > Math.max(1, NEARLY_ALL * distinctValues(served, 'name').length);
-    const isOutage = isNearlyAll && distinctValues(grave, 'name').length >= OUTAGE_USERS && reports.hasAskedQuorum;
-
-    const share = `${names.length} of ${pluralize(distinctValues([...failing, ...served], 'name').length, 'user')}`;
-    const lack = `${share} (${joinNames(names)}) got no ${kind} at ${joinMemberNames(who, reports.formatter)}${unconfirmedSuffix(reports, failing)}`;
-    const cause = { code: 'requests-fail', who, since: null, answer } as const;
-    return {
-      code: isOutage ? ('stopped' as const) : ('partial' as const),
-      words: isOutage ? `users are not served, ${lack}` : lack,
-      detail: lack,
-      isOutage,
-      isOfUsers: true,
-      answers: answer === 'overdue' ? [] : [{ cause, by: who }],
-      weight: isOutage ? Number.MAX_SAFE_INTEGER : names.length,
-    };
-  });
-
-  return all.sort((a, b) => b.weight - a.weight)[0] ?? null;
-}
-
 /** Returns the status if users wait, or too little is known. Otherwise null. */
 function statusIfDelayed(reports: MemberReports): ServiceStatus | null {
   const { protocol, timeoutMs } = reports.input;
@@ -130,16 +95,8 @@ function statusIfDelayed(reports: MemberReports): ServiceStatus | null {
   });
   const { ms, usualMs } = median(delays, (each) => each.ms ?? 0) ?? {};
   const usual = usualMs ? ` instead of ${formatDuration(usualMs)}` : '';
-  if (ms)
-    return slowStatus(
-      `${describeUsersOf(reports, delays)} wait ${formatDuration(ms)}${usual}${unconfirmedSuffix(reports, delays)}`,
-    );
-
-  const retrying = reports.users.flatMap((each) => each.retrying);
-  if (retrying.length > 0)
-    return slowStatus(
-      `${describeUsersOf(reports, retrying)} (${joinNames(distinctValues(retrying, 'name'))}) must retry failed requests`,
-    );
+  const wait = `${describeUsersOf(reports, delays)} wait ${formatDuration(ms ?? 0)}${usual}`;
+  if (ms) return { code: 'slow', words: `slow, ${wait}${unconfirmedSuffix(reports, delays)}` };
 
   if (reports.isQuorumLostWithout(reports.all.filter(({ report }) => report.app?.stage === 'starting')))
     return { code: 'slow', words: 'users must wait for the applications' };
@@ -175,11 +132,11 @@ function isInWorkingQuorum(reports: MemberReports, { diagnosis: { causes, margin
 function unconfirmedSuffix(reports: MemberReports, some: Members): string {
   return reports.areEnoughWitnesses(some)
     ? ''
-    : ` (by ${distinctValues(some, 'id').length === 1 ? 'its own report' : 'their own reports'})`;
+    : ` (by ${distinctIds(some).length === 1 ? 'its own report' : 'their own reports'})`;
 }
 
 function describeUsersOf(reports: MemberReports, some: Members): string {
-  const ids = distinctValues(some, 'id');
+  const ids = distinctIds(some);
   return ids.length === reports.input.names.length ? 'users' : `users of ${joinMemberNames(ids, reports.formatter)}`;
 }
 

@@ -278,10 +278,6 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
       return `too few members sign the state of ${memberNames()}`;
     case 'not-signing':
       return `${memberNames()} ${answersOrAnswer(cause.who)} and ${hasOrHave(cause.who)} not signed the state recently`;
-    case 'requests-fail':
-      return cause.answer === 'app-threw'
-        ? 'the application throws (`app-threw`)'
-        : `the answer is \`${cause.answer}\``;
     case 'app-split':
       return describeSplit(cause, formatter);
     case 'app-code':
@@ -332,8 +328,6 @@ function describeWithoutReasons(cause: Cause, formatter: Formatter): string {
     }
     case 'throttled':
       return `the messages of ${memberNames()} cost more than a member's share, and are throttled`;
-    case 'readers-wait':
-      return `the readers of the user ${cause.name} keep ${cause.open} reads waiting at ${memberNames()}`;
     case 'uplink-full':
       return `the ${cause.who.length === 1 ? `uplink of ${memberNames()} is` : `uplinks of ${memberNames()} are`} full`;
     case 'uplink-slow':
@@ -432,7 +426,6 @@ const remedies: Record<ActionCode, string> = {
   start: "bring back {any}; `synod why` in a node's folder quotes its last fatal error; if one runs, {how}",
   connect: '{how}',
   code: '{how}',
-  answer: 'read the log of {all}, and {how}',
   'start-app': 'read the log of `synod app serve` at {all}, and restart it',
   look: 'look at the log of {any}',
   disk: 'look at the disk of {all}: a vote is sent only when it is durable',
@@ -441,7 +434,6 @@ const remedies: Record<ActionCode, string> = {
   replace:
     'replace {all}: add another member first, then remove {all} (`synod change member add`, `synod change member remove`)',
   stop: 'stop the second process of {all}; if its operator did not start it, replace the key (`synod change member rotate`)',
-  spread: 'give a heavy reader a token of its own, or move the readers of {all} to observers',
   widen: 'nothing is broken; for more throughput, give {all} more bandwidth, or submit through other members',
   uplink: 'give {all} more bandwidth, or lower the parameter (`synod change param set uplinkMbit=N`)',
   rebuild:
@@ -475,11 +467,9 @@ export function describeAction(action: Action, formatter: Formatter): string {
   return text.replace(/{all}|{any}/g, (mark) => (mark === '{any}' && count < who.length ? some : all));
 }
 
-function describeActionDetail({ code, reason, about, answer, part, transaction = '' }: Action): string {
+function describeActionDetail({ code, reason, about, part, transaction = '' }: Action): string {
   if (about !== undefined) return codeRemedies[about].replace('{transaction}', transaction);
   if (part !== undefined) return remedyFor(part);
-  if (answer?.endsWith('-threw')) return 'compare the exception with the last settings (`synod change list`)';
-  if (answer !== undefined) return `look up \`${answer}\` in docs/reference/`;
   if (code === 'connect') return connectionRemedies[reason ?? 'no-answer'];
   return reason ? 'check its address and port' : 'it hangs or its network is broken';
 }

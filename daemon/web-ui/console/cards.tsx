@@ -36,12 +36,8 @@ const WAIT_MS = 1000;
 
 export function Figures({ overview, blocks }: History) {
   const { at, head, level, service, state, node } = overview;
-  const { code, waitingMs, commitMs, usualMs, users, unserved } = service;
+  const { code, waitingMs, commitMs, usualMs } = service;
   const last = blocks.at(-1);
-  const felt = [
-    waitingMs >= WAIT_MS ? `the oldest waits ${formatDuration(waitingMs)}` : [],
-    unserved > 0 ? `${unserved} of ${users} fail` : [],
-  ];
   const ms = commitMs ?? usualMs;
   const usual = usualMs === null ? '' : `usually ${formatDuration(usualMs)}`;
 
@@ -49,9 +45,9 @@ export function Figures({ overview, blocks }: History) {
     <dl class="sheet figures">
       {node && <Figure name={`Users of ${node.name}`} value={SERVICE[node.code]} more="" bad={level === 'stopped'} />}
       <Figure
-        name={node ? 'All users' : 'Users'}
+        name={node ? 'The network' : 'Users'}
         value={SERVICE[code]}
-        more={felt.flat().join(', ')}
+        more={waitingMs >= WAIT_MS ? `the oldest waits ${formatDuration(waitingMs)}` : ''}
         bad={level === 'stopped' && (node === undefined || node.code === code)}
       />
       {ms !== null && (

@@ -122,7 +122,11 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
   }));
 
   const voting = seats.filter(({ counts }) => counts).length;
-  const margin = voting < quorum ? `${quorum - voting} too few` : `${mayFail || 'no'} more may fail`;
+  // An observer can work although a firewall hides the members' reports from it.
+  const lack = ['idle', 'served'].includes(overview.service.code)
+    ? 'the others do not report here'
+    : `${quorum - voting} too few`;
+  const margin = voting < quorum ? lack : `${mayFail || 'no'} more may fail`;
   const causes = overview.causes.filter(
     ({ words }) => !overview.headline.includes(words) && !accusations.some((each) => each.words === words),
   );

@@ -15,7 +15,7 @@ import { NEW_EPOCH_MS, SETTLE_MS } from '../../../daemon/inspect/reports/headlin
 import { DISPUTE_MS } from '../../../daemon/inspect/reports/health-checker.ts';
 import { summarizePendingChange } from '../../../daemon/inspect/reports/network-overview.ts';
 import { OverviewBuilder } from '../../../daemon/inspect/reports/overview.ts';
-import { decodeReport, encodeReport } from '../../../daemon/inspect/reports/self-report.ts';
+import { decodeReport, encodeReport, type SelfReport } from '../../../daemon/inspect/reports/self-report.ts';
 import { RemoteNodes } from '../../../daemon/remote/remote-nodes.ts';
 import { ReportPoller } from '../../../daemon/telemetry/poller.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
@@ -71,27 +71,54 @@ t.test('[CON-4] proofs name a liar at once, and a fork names nobody', async (t) 
   t.same(blame(overviewOf(at(rival), proof(rival))), ['fork ']);
 });
 
-t.test("[WHY-27] a fork is red at a member, also while other parties' users fail", async (t) => {
-  const rival = fx.chain(2, 5)[1]!;
-  const users = [...'xyz'].map((name) => ({ name, ageMs: 0, mustRetry: false, failure: { code: 'busy', ms: 60_000 } }));
-  const requests = [{ kind: 'receipt' as const, ms: null, usualMs: null, users }];
+/** Returns the overview of four calm members, whose reports have these further fields. */
+function overviewWith(more: (id: number) => Partial<SelfReport>, localNode?: string): NetworkOverview {
   const answers = fx.members.map(({ id, name }) => {
-    const block = id === 3 ? rival : high!;
-    const explanation = { ...fx.calm(id), ...at(block) };
-    const service = { waitingMs: 0, quietMs: 0, writeMs: 0, requests };
-    const certificate = encodeCertificate(proof(block));
-    const report = decodeReport(
-      encodeReport({ ...rest, controls: [], commits: [], explanation, service, certificate }),
-    );
+    const calm = { explanation: { ...fx.calm(id), ...at() }, certificate: encodeCertificate(proof()) };
+    const report = decodeReport(encodeReport({ ...rest, controls: [], commits: [], ...calm, ...more(id) }));
     return [name, { problem: '', report }] as const;
   });
-  const builder = new OverviewBuilder({ genesis: context.genesis, epochs, localNode: names[0]! });
-  t.match(builder.update(new Map(answers), 0, answers[0]![1]), {
-    level: 'stopped',
-    headline: /^no receipt can be trusted/,
-    service: { unserved: 3 },
-    node: { code: 'stopped' },
+  const builder = new OverviewBuilder({ genesis: context.genesis, epochs, localNode });
+  return builder.update(new Map(answers), 0, new Map(answers).get(localNode ?? ''));
+}
+
+t.test('[WHY-27] a fork is red at a member', async (t) => {
+  const rival = fx.chain(2, 5)[1]!;
+  const forked = {
+    explanation: { ...fx.calm(fx.members[3]!.id), ...at(rival) },
+    certificate: encodeCertificate(proof(rival)),
+  };
+  t.match(
+    overviewWith((id) => (id === 3 ? forked : {}), names[0]),
+    { level: 'stopped', headline: /^no receipt can be trusted/, node: { code: 'stopped' } },
+  );
+});
+
+t.test("[WHY-34] a member's failing users are a warning only outside a node's folder", async (t) => {
+  const flags = { effect: 'blocks', isOfReplica: false, isAlerting: true } as const;
+  const checks = [{ code: 'users-fail', words: 'slander', remedy: 'slander', peers: [], ...flags }];
+  const health = {
+    code: 'stopped' as const,
+    failingMs: 60_000,
+    activity: { lastSuccessMsAgo: null, refusals: [] },
+    checks,
+  };
+  const more = (id: number) => (id === 3 ? { health } : {});
+  t.match(overviewWith(more), {
+    level: 'warning',
+    headline: `some users are not served: ${names[3]} reports that its own users fail`,
   });
+  t.notMatch(JSON.stringify(overviewWith(more)), 'slander');
+  t.equal(overviewWith(more, names[0]).level, 'well');
+});
+
+t.test('[WHY-26] no headline says that users are served while too few members vote', async (t) => {
+  const activity = { lastSuccessMsAgo: 0, refusals: [] };
+  const service = { waitingMs: 0, quietMs: 0, writeMs: 0, requests: [], activity };
+  const withSlowDisks = (count: number) =>
+    overviewWith((id) => ({ service: { ...service, writeMs: id < 4 - count ? 0 : 60_000 } }), names[0]);
+  t.match(withSlowDisks(1).headline, /^degraded: users are served, but the disk/);
+  t.match(withSlowDisks(2).headline, /^degraded: users must wait, because too few members vote: the disks/);
 });
 
 t.test('[CON-5] the others contradict a lasting claim, but not a member that is behind or ahead', async (t) => {

@@ -88,13 +88,9 @@ t.test('the waits are bounded, are not open requests of the service, and end wit
 
   const now = performance.now();
   const restoreClock = t.intercept(performance, 'now', { value: () => now + 60_000 }).restore;
-  const { requests } = feed.service.collectFigures(0, 0);
+  const { users } = feed.service.judge.collectFacts();
   restoreClock();
-  t.same(
-    requests.flatMap(({ users }) => users),
-    [],
-    'nobody is overdue a minute later',
-  );
+  t.equal(users.failing, null, 'nobody is overdue a minute later');
 
   leaving.abort();
   for (const wait of waits.slice(0, 2))

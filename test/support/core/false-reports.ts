@@ -39,13 +39,7 @@ const coherent = {
   },
   replay: (r, { calm }) => Object.assign(r, calm),
   'nobody is served': (r) => {
-    const users = [...'xyz'].map((name) => ({
-      name,
-      ageMs: 0,
-      failure: { code: 'app-threw', ms: HOUR },
-      mustRetry: true,
-    }));
-    const hours = { waitingMs: HOUR, quietMs: HOUR, requests: [{ kind: 'receipt', ms: HOUR, usualMs: 1, users }] };
+    const hours = { waitingMs: HOUR, quietMs: HOUR, requests: [{ kind: 'receipt', ms: HOUR, usualMs: 1 }] };
     Object.assign(r.service, hours);
     Object.assign(r, { oldestMs: HOUR, certificate: null, state: { executed: 9, certified: 0, waitingMs: HOUR } });
     r.explanation.mempool.bundles = 9e6;

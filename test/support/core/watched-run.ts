@@ -196,7 +196,7 @@ export class WatchedRun {
     const open = { servedAt: Number.POSITIVE_INFINITY, endedAt: Number.POSITIVE_INFINITY, isRefused: false };
     this.#submissions.set(toHex(bundle.digest), { member, at: this.#now, ...open });
     const { meter, open: requests } = this.#telemetryOf(this.cluster.nodes[member]!);
-    requests.set(toHex(bundle.digest), meter.beginRequest(`user-${member}-${this.#submissions.size % 3}`, 'receipt'));
+    requests.set(toHex(bundle.digest), meter.beginRequest('guest', 'receipt'));
     this.cluster.submit(member, bundle);
   }
 

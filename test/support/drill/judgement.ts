@@ -119,11 +119,13 @@ export function signalsOf({ level, service, node }: HealthStatus): Record<'netwo
   const isServed = (code: string) => code === 'idle' || code === 'served';
   const isRed = level === 'stopped';
 
-  let network: Sighting['signal'] = isServed(service.code) ? 'green' : 'amber';
+  // Only the node judges its users, so a network that orders is not called green beside a node that fails them.
+  const areBothServing = isServed(service.code) && isServed(node?.code ?? service.code);
+  let network: Sighting['signal'] = areBothServing ? 'green' : 'amber';
   if (service.code === 'stopped' || service.code === 'uncertified' || (isRed && !node)) network = 'red';
   if (isRed) return { network, node: 'red' };
 
   // A warning about something else must not hide that the first sentence says "users are served".
-  const isGreen = level === 'well' || (network === 'green' && isServed(node?.code ?? service.code));
+  const isGreen = level === 'well' || areBothServing;
   return { network, node: isGreen ? 'green' : 'amber' };
 }

@@ -49,15 +49,12 @@ const lying = (honest: PeerTransport): PeerTransport => ({
   close: () => honest.close(),
 });
 
-// The false report says that nothing is ordered, and that the real users and many others have failed for a minute.
+// The false report says that nothing is ordered, and that every request takes a minute.
 const { collectFigures } = ServiceMeter.prototype;
 ServiceMeter.prototype.collectFigures = function (...args) {
   const figures = collectFigures.apply(this, args);
   if (!tells('cries-wolf')) return figures;
-  const real = figures.requests.flatMap(({ users }) => users.map(({ name }) => name));
-  const names = new Set([...real, ...Array.from({ length: 20 }, (_, i) => `ghost-${i}`)]);
-  const users = [...names].map((name) => ({ name, ageMs: 0, mustRetry: true, failure: { code: 'busy', ms: 60_000 } }));
-  const requests = requestKinds.map((kind) => ({ kind, ms: 60_000, usualMs: 10, users }));
+  const requests = requestKinds.map((kind) => ({ kind, ms: 60_000, usualMs: 10 }));
   return { ...figures, waitingMs: 60_000, quietMs: 60_000, requests };
 };
 
