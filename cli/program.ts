@@ -48,10 +48,13 @@ const commandGroupLoader =
 
 async function loadChangeCommand() {
   const { changeCommand } = await import('./reconfigure/control.ts');
+  const { partyCommand } = await import('./reconfigure/party.ts');
   const { memberCommand, paramCommand } = await import('./reconfigure/member.ts');
   const { changeAppCommand } = await import('./app/change.ts');
   const { changesCommand } = await import('./reconfigure/changes.ts');
-  return changeCommand([memberCommand(), paramCommand(), changeAppCommand()]).addCommand(changesCommand());
+  return changeCommand([partyCommand(), memberCommand(), paramCommand(), changeAppCommand()]).addCommand(
+    changesCommand(),
+  );
 }
 
 /** The commands under their headings, in the order of the help. */

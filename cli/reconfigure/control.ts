@@ -4,7 +4,7 @@
 // An epoch is a range of blocks with fixed members, keys, parameters and protocol. A control transaction ends one epoch
 // and defines the next. It needs the signatures of several operators, who work for different organisations and may keep
 // their keys offline. So the change travels as a file (shared/control-file.ts):
-//   1. Draft: `member`, `param` (both in member.ts) or `change app switch` writes the file without signatures.
+//   1. Draft: `party` (party.ts), `member`, `param` (both in member.ts) or `app switch` writes the unsigned file.
 //   2. Sign: each operator runs `change sign`, which first shows the effects (epoch-plan.ts). `change combine` merges
 //      copies that were signed in parallel.
 //   3. Join: each new replica key signs too, with `change member promote`, to confirm that its replica has nearly
@@ -15,6 +15,7 @@
 //   - The replicas check every change themselves. The plan calls the same rules, only to report a refusal earlier.
 //   - The signed payload names the chain and the epoch, and a change runs at most once (EPO-34).
 //   - `sign` refuses a change that would be invalid even with all signatures.
+//   - `sign` refuses to remove the issuer of a member that stays, unless it is told to (issuer-plan.ts).
 //   - `submit` sends nothing if it knows that the next epoch would have no quorum (next-quorum.ts).
 //   - `submit` reports success only from a verified epoch proof, and never from a replica's answer.
 //
@@ -26,7 +27,7 @@
 // whose members can no longer order anything.
 
 import type { CommandUnknownOpts } from 'commander';
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { Authority } from '../../keys/authority.ts';
@@ -38,6 +39,7 @@ import { isValidAddress } from '../../protocol/epoch/address.ts';
 import { patchStartHeight, recoveryIn } from '../../protocol/epoch/control.ts';
 import { epochMismatch } from '../../protocol/epoch/successor.ts';
 import type { Change, Control, EpochChain, EpochDocument } from '../../protocol/verify/verify.ts';
+import { errorMessageOf } from '../../storage/errors.ts';
 import { checkNetworkHealth } from '../shared/check-health.ts';
 import { loadNodeReaderKey } from '../shared/clients.ts';
 import {
@@ -64,20 +66,17 @@ import {
   networkCommand,
   readNetwork,
 } from '../shared/network.ts';
-import { type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
+import { collectValues, type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
 import { printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { overwriteOption, planOutput } from '../shared/output-files.ts';
-import {
-  fetchEpochsFromAll,
-  fetchGrants,
-  fetchStatus,
-  type GrantLists,
-  longestEpochChain,
-} from '../shared/replica-http.ts';
+import type { PartyFile } from '../shared/party-files.ts';
+import { keepPartyFiles, readKeptPartyFiles, readPartyFiles } from '../shared/party-record.ts';
+import { fetchEpochsFromAll, fetchGrants, fetchStatus, longestEpochChain } from '../shared/replica-http.ts';
 import { hasRecovery, refuseIfHistoryGoesOn } from '../shared/running-histories.ts';
 import { integerParser } from '../shared/values.ts';
 import { findKeptIdsProblem, findPatchProblem } from './app-plan.ts';
 import {
+  type AccessSurvey,
   describeEffects,
   describeNextStep,
   describePlan,
@@ -87,20 +86,17 @@ import {
   type ReportedHeight,
   type SecondSample,
 } from './epoch-plan.ts';
+import { issuerOfOption, requireConfirmedIssuerRemovals } from './issuer-plan.ts';
 import { requireQuorumInNextEpoch } from './next-quorum.ts';
 import { submitChange } from './submit-change.ts';
 
-export interface EpochSurvey {
+export interface EpochSurvey extends AccessSurvey {
   readonly genesis: Genesis;
   readonly epoch: EpochDocument;
-  /** From epoch 0 to `epoch`. */
-  readonly documents: readonly EpochDocument[];
   /** The replicas' heights. Null if the command works offline. */
   readonly reported: readonly ReportedHeight[] | null;
   /** A second sample, if a replica must catch up. */
   readonly later: SecondSample | null;
-  /** Absent on an open chain, and if no HTTP API has shown them. */
-  readonly grants?: GrantLists | undefined;
 }
 
 /** Returns a new command that checks a change against the current epoch. */
@@ -122,11 +118,13 @@ async function surveyEpochForChange(
   file: string,
   { body, annex }: ControlFile,
   options: EpochOptions,
+  givenFiles: readonly PartyFile[],
 ): Promise<EpochSurvey> {
-  if (annex === undefined) return surveyCurrentEpoch(options, body.changes);
+  if (annex === undefined) return surveyCurrentEpoch(options, body.changes, givenFiles);
   const { genesis } = findGenesis(options);
   const epochs = loadEpochsOfRecovery(file, genesis, annex.links);
-  return { genesis, epoch: epochs.last, documents: epochs.documents, reported: null, later: null };
+  const partyFiles = withKeptPartyFiles(options, givenFiles);
+  return { genesis, epoch: epochs.last, documents: epochs.documents, partyFiles, reported: null, later: null };
 }
 
 function loadEpochsOfRecovery(file: string, genesis: Genesis, links: readonly string[]): EpochChain {
@@ -136,9 +134,14 @@ function loadEpochsOfRecovery(file: string, genesis: Genesis, links: readonly st
 }
 
 /** Returns the current epoch, from the files at hand and from the members. */
-export async function surveyCurrentEpoch(options: EpochOptions, changes: readonly Change[] = []): Promise<EpochSurvey> {
+export async function surveyCurrentEpoch(
+  options: EpochOptions,
+  changes: readonly Change[] = [],
+  givenFiles: readonly PartyFile[] = [],
+): Promise<EpochSurvey> {
   const localNetwork = readNetwork(options);
   const { genesis, epochsFile, endpoints } = localNetwork;
+  const partyFiles = withKeptPartyFiles(options, givenFiles);
 
   // An operator's machine may be offline.
   const isOnline = endpoints.length > 0 || localNetwork.replicas.some(({ isGiven }) => isGiven);
@@ -147,6 +150,7 @@ export async function surveyCurrentEpoch(options: EpochOptions, changes: readonl
       genesis,
       epoch: localNetwork.epochs.last,
       documents: localNetwork.epochs.documents,
+      partyFiles,
       reported: null,
       later: null,
     };
@@ -168,11 +172,32 @@ export async function surveyCurrentEpoch(options: EpochOptions, changes: readonl
     genesis,
     epoch,
     documents,
+    partyFiles,
     reported,
     later,
     grants: epoch.issuers && (await fetchGrants(endpoints, FIRST_ANSWER_MS)),
   };
 }
+
+const withKeptPartyFiles = (options: EpochOptions, given: readonly PartyFile[]): PartyFile[] => [
+  ...readKeptPartyFiles(locateNetworkFiles(options).genesisFile),
+  ...given,
+];
+
+/** Adds the files to those that this machine keeps. Call it last, because it may give up root's rights. */
+export async function keepPartyFilesOrWarn(options: EpochOptions, files: readonly PartyFile[]): Promise<void> {
+  if (files.length === 0) return;
+  await keepPartyFiles(locateNetworkFiles(options).genesisFile, files).catch((error: unknown) =>
+    printNotice(`warning: the party file is not kept here (${errorMessageOf(error)}); see \`synod node party add\``),
+  );
+}
+
+const partiesOption = () =>
+  new Option(
+    '--parties <file>',
+    "a signed party file that this machine does not keep yet, such as a newcomer's, or a genesis.parties.json; " +
+      "the plan names the issuers' firms from these files; repeat for several",
+  ).argParser(collectValues);
 
 export const assumedHeightOf = ({ reported }: EpochSurvey, { height }: Pick<EpochOptions, 'height'>) =>
   height === undefined ? nextHeight(reported) : asHeight(height);
@@ -182,8 +207,8 @@ export function changeCommand(drafts: readonly CommandUnknownOpts[]) {
     .summary('change the members, the parameters or the application')
     .description(
       'Draft, review, sign and submit a reconfiguration (an epoch change). An epoch is a range of blocks with fixed ' +
-        'members and parameters, and each reconfiguration begins a new one. `synod change member`, `synod change param` and ' +
-        '`synod change app switch` draft the change as a file. Enough operators, by default a quorum, then sign the file ' +
+        'members and parameters, and each reconfiguration begins a new one. `synod change party`, `member`, `param` and ' +
+        '`app switch` draft the change as a file. Enough operators, by default a quorum, then sign the file ' +
         'with their operator keys, and anybody submits it.',
     )
     .addHelpText(
@@ -208,8 +233,9 @@ Examples:
       )
       .argument(
         '<file>',
-        'the file with the change, as `synod change member`, `synod change param` or `synod change app switch` wrote it',
+        'the file with the change, as `synod change party`, `member`, `param` or `app switch` wrote it',
       )
+      .addOption(partiesOption())
       .option('--json', 'print JSON')
       .action(showChange),
   );
@@ -227,21 +253,22 @@ Examples:
   return control;
 }
 
-async function showChange(file: string, options: EpochOptions): Promise<void> {
+async function showChange(
+  file: string,
+  options: EpochOptions & { readonly parties?: readonly string[] },
+): Promise<void> {
   const control = readControlFile(file);
-  const survey = await surveyEpochForChange(file, control, options);
+  const survey = await surveyEpochForChange(
+    file,
+    control,
+    options,
+    (options.parties ?? []).flatMap((each) => readPartyFiles(each)),
+  );
   await showPlan(planSurveyedChange(control, survey, options), options);
 }
 
 export const planSurveyedChange = (control: Control, survey: EpochSurvey, options: EpochOptions): EpochPlan =>
-  planEpochChange(
-    survey.epoch,
-    control,
-    assumedHeightOf(survey, options),
-    survey.reported,
-    survey.later,
-    survey.grants,
-  );
+  planEpochChange(survey.epoch, control, assumedHeightOf(survey, options), survey.reported, survey.later, survey);
 
 /** Prints the plan. Sets exit code 3 if the change would be refused as it is. */
 export async function showPlan(plan: EpochPlan, options: EpochOptions): Promise<void> {
@@ -261,6 +288,8 @@ const defineSign = () =>
     .requiredOption('--key <file>', "your operator key file, which is not the replica's key")
     .addOption(passphraseFileOption())
     .addOption(signWithOption())
+    .addOption(partiesOption())
+    .addOption(issuerOfOption())
     .option('--out <file>', 'write the signed change to this new file, and leave the original unchanged')
     .option('--force', 'sign a recovery even if the network still orders, or has blocks that the recovery gives up')
     .addOption(overwriteOption(CHANGE_FILE));
@@ -270,13 +299,15 @@ async function signChange(file: string, options: OptionsOf<typeof defineSign>): 
   const output = planOutput('--out', options.out, { kind: fileKindOf(control), overwrite: options.overwrite });
   requireValidAddresses(control);
   announceDefaultTarget(options);
-  const survey = await surveyEpochForChange(file, control, options);
+  const givenFiles = (options.parties ?? []).flatMap((each) => readPartyFiles(each));
+  const survey = await surveyEpochForChange(file, control, options, givenFiles);
   const { epoch } = survey;
 
   const plan = planSurveyedChange(control, survey, options);
   printNotice(describeEffects(plan));
   // The change would be refused even with all signatures.
   if (plan.after === null) throw changeRefusedError(plan.refusals[0]);
+  requireConfirmedIssuerRemovals(plan.issuers, options.issuerOf);
   await checkAppSwitch(survey, control);
   await checkRecoveryIsNeeded(file, control, options);
 
@@ -303,6 +334,7 @@ async function signChange(file: string, options: OptionsOf<typeof defineSign>): 
     `signed for ${member.name}: ${signatures.length} of ${plan.soleSigner === member.name ? signatures.length : plan.signatures.need} signatures in ${options.out ?? file}`,
   );
   printNotice(describeNextStep(planSurveyedChange(signed, survey, options), options.out ?? file));
+  await keepPartyFilesOrWarn(options, givenFiles);
 }
 
 /** [REC-47] A signature cannot be taken back, and a signed recovery can stop the network (REC-35). */

@@ -39,9 +39,11 @@ import {
   signaturesNeeded,
 } from '../../protocol/verify/verify.ts';
 import { commandLine } from '../shared/output.ts';
+import type { PartyFile } from '../shared/party-files.ts';
 import type { GrantLists } from '../shared/replica-http.ts';
 import { settingWarnings } from '../shared/setting-warnings.ts';
 import { appWarnings, findPatchProblem, type ReportedApp } from './app-plan.ts';
+import { issuerWarnings, type PlannedIssuer, planIssuers } from './issuer-plan.ts';
 import { describeRetainedAccess } from './leavers.ts';
 
 /** A replica's reported height. */
@@ -55,6 +57,16 @@ export interface SecondSample {
   /** Since they were asked first. */
   readonly seconds: number;
   readonly reported: readonly ReportedHeight[];
+}
+
+/** What this machine knows about the issuers and their grants. */
+export interface AccessSurvey {
+  /** From epoch 0 to the one that the change ends. */
+  readonly documents: readonly EpochDocument[];
+  /** Those that this machine keeps, and the given ones. */
+  readonly partyFiles: readonly PartyFile[];
+  /** Absent on an open chain, and if no HTTP API has shown them. */
+  readonly grants?: GrantLists | undefined;
 }
 
 /** The catch-up progress of a replica with a new key, from two samples. */
@@ -108,7 +120,9 @@ export interface EpochPlan {
     readonly silent: readonly string[];
     readonly unknown: readonly string[];
   } | null;
-  /** Lines that say what removed, suspended or rekeyed members keep, and whose grants end. */
+  /** The issuers of this epoch and the next, with their firms. */
+  readonly issuers: readonly PlannedIssuer[];
+  /** Lines that name each issuer's firm, and say what removed, suspended or rekeyed members keep. */
   readonly kept: readonly string[];
   /** Facts that an operator should know before signing. */
   readonly warnings: readonly string[];
@@ -124,7 +138,7 @@ export function planEpochChange(
   height: Height,
   reported: readonly ReportedHeight[] | null,
   later: SecondSample | null = null,
-  grants?: GrantLists,
+  { documents, partyFiles, grants }: AccessSurvey = { documents: [epoch], partyFiles: [] },
 ): EpochPlan {
   const { f, quorum } = quorumsOf(epoch);
 
@@ -146,6 +160,7 @@ export function planEpochChange(
   const after = successor && quorumSizesOf(successor);
   const live = successor === null || reported === null ? null : groupByReachability(successor.members, reported);
   const loneLimit = describeLoneLimit(epoch, control);
+  const issuers = successor === null ? [] : planIssuers(documents, successor, partyFiles);
 
   return {
     chainId: toHex(control.body.chainId),
@@ -163,7 +178,8 @@ export function planEpochChange(
     joins: successor === null ? [] : joinStatusesOf(epoch, successor, control, height),
     catchUp: successor === null || isRecovery ? [] : estimateCatchUps(epoch, successor, reported, later),
     refusals: [...stale, ...refusals],
-    kept: successor === null ? [] : describeRetainedAccess(epoch, successor, grants),
+    issuers,
+    kept: successor === null ? [] : describeRetainedAccess(epoch, successor, issuers, grants),
     live,
     warnings:
       successor === null
@@ -171,6 +187,7 @@ export function planEpochChange(
         : [
             ...nextEpochWarnings(epoch, successor, f, live),
             ...auxiliaryWarnings(epoch, successor),
+            ...issuerWarnings(issuers),
             ...(loneLimit === null ? [] : [loneLimit]),
             ...(isRecovery && !isByzantine(epoch.protocol) ? CRASH_FAULT_RECOVERY_WARNINGS : []),
             ...control.body.changes.flatMap((change) => rulesWarnings(change, f)),

@@ -3,21 +3,22 @@
 // The epoch ends the rights of one replica key, and a revocation ends one issuer's grant. But the same people, or a
 // thief on their host, may hold other keys, and the chain does not know who holds a key. So the lists go by the names
 // of the grants, which are only their issuers' claims. A party that keeps its issuer key can grant itself a new key at
-// once, so the plan prints the change that removes each issuer.
+// once, so the plan prints the change that removes its issuer, and each issuer that no party file names.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';
 import type { EpochDocument, Successor } from '../../protocol/verify/verify.ts';
 import { commandLine } from '../shared/output.ts';
 import type { GrantLists } from '../shared/replica-http.ts';
+import { issuerOfFlags, type PlannedIssuer } from './issuer-plan.ts';
 
 const NAMES_SHOWN_MAX = 12;
 
 type ListedGrant = GrantLists['issuers'][number]['grants'][number];
 
 /** Returns the change that ends all grants of this issuer. The last issuer needs a successor, or the chain opens. */
-const issuerRemovalCommand = (issuer: string, issuerCount: number): string =>
-  commandLine`synod change param issuers ${issuerCount > 1 ? ['--remove', issuer] : 'NEW-ISSUER-KEY'} --out issuers.json`;
+const issuerRemovalCommand = (issuer: string, issuerCount: number, members: readonly string[] = []): string =>
+  commandLine`synod change param issuers ${issuerCount > 1 ? ['--remove', issuer] : 'NEW-ISSUER-KEY'} ${issuerOfFlags(members)} --out issuers.json`;
 
 function joinGrantNames(grants: readonly ListedGrant[]): string {
   const names = grants.map(({ name, client }) => name || client);
@@ -25,17 +26,31 @@ function joinGrantNames(grants: readonly ListedGrant[]): string {
   return names.join(', ');
 }
 
-function describeIssuer(issuer: string, lists: GrantLists | undefined): string {
+function describeIssuer({ issuer, parties }: PlannedIssuer, lists: GrantLists | undefined): string {
+  const subject = `the issuer ${issuer}${parties.length === 0 ? '' : ` of ${parties.join(' and ')}`}`;
   const grants = lists?.issuers.find((list) => list.issuer === issuer)?.grants;
-  if (grants === undefined) return `the issuer ${issuer}`;
-  return `the issuer ${issuer} (${grants.length === 0 ? 'no grants' : `grants: ${joinGrantNames(grants)}`})`;
+  if (grants === undefined) return subject;
+  return `${subject} (${grants.length === 0 ? 'no grants' : `grants: ${joinGrantNames(grants)}`})`;
+}
+
+function describeEffectOnIssuer(planned: PlannedIssuer, lists: GrantLists | undefined): string {
+  const effect = planned.effect === 'leaves' ? 'leaves, and its grants end' : planned.effect;
+  const line = `${describeIssuer(planned, lists)} ${effect}`;
+  if (planned.parties.length > 0) return line;
+  if (planned.formerParties.length === 0) return `${line}; no party file here names it`;
+  return `${line}; only an outdated party file of ${planned.formerParties.join(' and ')} names it`;
 }
 
 /**
- * Returns lines for the plan of a change; none if no member and no issuer loses a right.
+ * Returns lines for the plan of a change; none if the members, their keys and the issuers stay as they are.
  * `lists` is undefined if no node gave them.
  */
-export function describeRetainedAccess(epoch: EpochDocument, next: Successor, lists: GrantLists | undefined): string[] {
+export function describeRetainedAccess(
+  epoch: EpochDocument,
+  next: Successor,
+  planned: readonly PlannedIssuer[],
+  lists: GrantLists | undefined,
+): string[] {
   const issuers = (next.issuers ?? []).map(toHex);
   const replicaKeys = [...epoch.members, ...next.members].map(({ publicKey }) => toHex(publicKey));
   const grants = (lists?.issuers ?? [])
@@ -52,7 +67,7 @@ export function describeRetainedAccess(epoch: EpochDocument, next: Successor, li
       : ['the blocks that it has read, its tokens, and its other keys under `clients` in any config'];
     if (next.members.some((each) => each.operatorKey && operatorKey && equalBytes(each.operatorKey, operatorKey)))
       retained.push('its operator key (`synod change member operator`)');
-    retained.push(...describeRetainedGrants(name, grants), ...describeRetainedIssuers(issuers, lists));
+    retained.push(...describeRetainedGrants(name, grants), ...describeRetainedIssuers(name, planned, lists));
 
     const loss = isNewlySuspended
       ? `the replica key of ${name} may no longer write`
@@ -60,10 +75,10 @@ export function describeRetainedAccess(epoch: EpochDocument, next: Successor, li
     return [`${loss}, but ${name} keeps:`, ...retained.map((each) => `  ${each}`)];
   });
 
-  const removedIssuers = (epoch.issuers ?? []).map(toHex).filter((issuer) => !issuers.includes(issuer));
-  const issuerLines = removedIssuers.map((issuer) => `${describeIssuer(issuer, lists)} leaves, and its grants end`);
-  const opensChain = removedIssuers.length > 0 && issuers.length === 0;
-  return [...memberLines, ...issuerLines, ...(opensChain ? WITHOUT_ISSUERS : [])];
+  const concernsIssuers = memberLines.length > 0 || planned.some(({ effect }) => effect !== 'stays');
+  const issuerLines = concernsIssuers ? planned.map((each) => describeEffectOnIssuer(each, lists)) : [];
+  const opensChain = planned.length > 0 && issuers.length === 0;
+  return [...issuerLines, ...memberLines, ...(opensChain ? WITHOUT_ISSUERS : [])];
 }
 
 const WITHOUT_ISSUERS = [
@@ -82,17 +97,28 @@ function describeRetainedGrants(member: string, grants: readonly ListedGrant[]):
   return lines;
 }
 
-function describeRetainedIssuers(issuers: readonly string[], lists: GrantLists | undefined): string[] {
+function describeRetainedIssuers(
+  member: string,
+  planned: readonly PlannedIssuer[],
+  lists: GrantLists | undefined,
+): string[] {
+  const issuers = planned.filter(({ effect }) => effect !== 'leaves');
   if (issuers.length === 0) return ['the right to write, like anybody on an open chain'];
 
-  return [
-    ...(lists === undefined ? ['its grants, which no node has shown (`synod grant list`)'] : []),
-    "any of these issuers' keys that it holds, with which it can grant itself a new key; remove its issuer next:",
-    ...issuers.flatMap((issuer) => [
-      `  ${describeIssuer(issuer, lists)}`,
-      `    ${issuerRemovalCommand(issuer, issuers.length)}`,
-    ]),
-  ];
+  const lines = lists === undefined ? ['any grants of the issuers that stay (`synod grant list`)'] : [];
+  const mayBeHeld = issuers.filter(
+    ({ effect, parties }) => effect === 'stays' && (parties.length === 0 || parties.includes(member)),
+  );
+  if (mayBeHeld.length > 0)
+    lines.push(
+      "any of these issuers' keys that it holds, with which it can grant itself a new key; remove its issuer next:",
+    );
+  for (const each of mayBeHeld)
+    lines.push(
+      `  ${describeIssuer(each, lists)}`,
+      `    ${issuerRemovalCommand(each.issuer, issuers.length, each.nextParties)}`,
+    );
+  return lines;
 }
 
 /**

@@ -40,6 +40,7 @@ import { type NetworkSelection, readNetwork } from '../shared/network.ts';
 import { collectValues, type OptionsOf, passphraseFileOption } from '../shared/options.ts';
 import { commandLine, printNotice, writeLine } from '../shared/output.ts';
 import { overwriteOption, planOutput } from '../shared/output-files.ts';
+import type { PartyFile } from '../shared/party-files.ts';
 import { fetchStatus } from '../shared/replica-http.ts';
 import { integerParser, parseOrThrow } from '../shared/values.ts';
 import { appWarnings } from './app-plan.ts';
@@ -47,6 +48,7 @@ import {
   assumedHeightOf,
   changeRefusedError,
   checkAppSwitch,
+  type EpochSurvey,
   epochCommand,
   planSurveyedChange,
   requireValidAddresses,
@@ -54,12 +56,16 @@ import {
   surveyCurrentEpoch,
 } from './control.ts';
 import { describeLoneLimit } from './epoch-plan.ts';
+import { issuerOfFlags, issuerOfOption, requireConfirmedIssuerRemovals } from './issuer-plan.ts';
 
 /**
  * The default validity of a change, in blocks:
  * months even if a faulty member makes a thousand blocks a second to let the change expire.
  */
 const VALID_BLOCKS = 10_000_000_000;
+
+/** A draft with one of these prints all warnings of its plan, because it changes who votes or who admits users. */
+const MEMBERSHIP_CHANGES: readonly Change['change'][] = ['add-member', 'remove-member', 'set-issuers'];
 
 /** Adds a command that writes a change, and returns it. */
 export function addDraftCommand(parent: CommandUnknownOpts, name: string) {
@@ -80,7 +86,7 @@ export function addDraftCommand(parent: CommandUnknownOpts, name: string) {
     .option('--json', 'print JSON');
 }
 
-type ChangeOptions = OptionsOf<typeof addDraftCommand>;
+export type DraftOptions = OptionsOf<typeof addDraftCommand> & { readonly issuerOf?: readonly string[] };
 
 const keyArgument = 'a key file or a public key in hex';
 
@@ -90,7 +96,8 @@ export function memberCommand() {
     .description(
       'Draft a reconfiguration of the members. These commands change nothing in the network: ' +
         'they write a file, which operators then sign and submit with `synod change`. Each member has a replica ' +
-        'key, with which its node votes, and usually an operator key, with which a person approves changes.',
+        'key, with which its node votes, and usually an operator key, with which a person approves changes. If a ' +
+        'firm joins or leaves with its issuer, use `synod change party`.',
     )
     .addHelpText(
       'after',
@@ -178,7 +185,7 @@ Examples:
       return draftChange(
         options,
         [{ change: 'replace-replica-key', name: parseName(name), publicKey: throwawayKey.publicKey }],
-        throwawayKey,
+        { throwawayKey },
       );
     });
 
@@ -288,17 +295,13 @@ Examples:
       collectValues,
     )
     .option('--remove <key>', 'remove this issuer, which ends all its grants; repeat for several', collectValues)
-    .action(async (keys, options) => {
+    .addOption(issuerOfOption())
+    .action((keys, options) => {
       const isEdit = options.add !== undefined || options.remove !== undefined;
       if (isEdit === keys.length > 0) throw usageError('give either the whole list of issuers, or --add or --remove');
 
-      const issuers = isEdit ? editIssuers((await surveyCurrentEpoch(options)).epoch, options) : parseIssuers(keys);
-      if (issuers.length > ISSUERS_MAX)
-        throw usageError(
-          `a chain has at most ${ISSUERS_MAX} issuers`,
-          'Let several parties share an issuer, as docs/how-to/access.md describes.',
-        );
-      return draftChange(options, [{ change: 'set-issuers', issuers }]);
+      if (isEdit) return draftChange(options, [], { furtherChanges: ({ epoch }) => [editIssuers(epoch, options)] });
+      return draftChange(options, [setIssuers(parseIssuers(keys))]);
     });
 
   addDraftCommand(param, 'policy')
@@ -327,6 +330,14 @@ Examples:
   return param;
 }
 
+function setIssuers(issuers: Bytes[]): Change {
+  if (issuers.length <= ISSUERS_MAX) return { change: 'set-issuers', issuers };
+  throw usageError(
+    `a chain has at most ${ISSUERS_MAX} issuers`,
+    'Let several parties share an issuer, as docs/how-to/access.md describes.',
+  );
+}
+
 function parseIssuers(keys: readonly string[]): Bytes[] {
   if (keys.join() !== 'none') return keys.map(resolvePublicKey);
   printNotice('anybody may then write; each node keeps its blocks closed until its config has "reading": "open"');
@@ -334,11 +345,11 @@ function parseIssuers(keys: readonly string[]): Bytes[] {
   return [];
 }
 
-/** Returns the epoch's issuers after these edits. Never returns an empty list, which would open the chain. */
-function editIssuers(
+/** Returns the change that makes these edits to the epoch's issuers. Throws if that would open the chain. */
+export function editIssuers(
   { epoch, issuers = [] }: EpochDocument,
   { add = [], remove = [] }: { readonly add?: readonly string[]; readonly remove?: readonly string[] },
-): Bytes[] {
+): Change {
   const isIssuer = (key: Bytes) => issuers.some((issuer) => equalBytes(issuer, key));
   const added = add.map(resolvePublicKey);
   const removed = remove.map(resolvePublicKey);
@@ -350,24 +361,36 @@ function editIssuers(
     );
 
   const edited = [...issuers.filter((issuer) => !removed.some((key) => equalBytes(key, issuer))), ...added];
-  if (edited.length > 0) return edited;
+  if (edited.length > 0) return setIssuers(edited);
   throw usageError(
     'no issuer would remain, so anybody could write',
-    'Name a successor with --add KEY. To open the chain, run `synod change param issuers none`.',
+    'Name a successor with `synod change param issuers --add KEY`. To open the chain, run `synod change param issuers none`.',
   );
 }
 
-/** `throwawayKey` is a new replica key that is never stored. It signs now, for as long as the change is valid. */
+interface DraftExtras {
+  /** A new replica key that is never stored. It signs now, for as long as the change is valid. */
+  readonly throwawayKey?: SecretKey;
+  /** Returns the changes that depend on the current epoch. They follow the given ones. */
+  readonly furtherChanges?: (survey: EpochSurvey) => readonly Change[];
+  /** Party files that this machine may not keep yet. */
+  readonly partyFiles?: readonly PartyFile[];
+  /** Options that the operators should give to `synod change sign`. */
+  readonly signFlags?: readonly string[];
+}
+
+/** Prints the plan of these changes, or writes them to an unsigned file. */
 export async function draftChange(
-  options: ChangeOptions,
-  changes: readonly Change[],
-  throwawayKey?: SecretKey,
+  options: DraftOptions,
+  givenChanges: readonly Change[],
+  { throwawayKey, furtherChanges, partyFiles, signFlags = [] }: DraftExtras = {},
 ): Promise<void> {
   const { out, plan, overwrite } = options;
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
   const output = planOutput('--out', out, { kind: CHANGE_FILE, overwrite });
 
-  const survey = await surveyCurrentEpoch(options, plan === true ? changes : []);
+  const survey = await surveyCurrentEpoch(options, plan === true ? givenChanges : [], partyFiles);
+  const changes = [...givenChanges, ...(furtherChanges?.(survey) ?? [])];
   const { epoch } = survey;
   const height = assumedHeightOf(survey, options);
 
@@ -383,6 +406,7 @@ export async function draftChange(
   const unsigned = toWireOrder({ payload, signatures: [], joins: [] });
   const draft = throwawayKey ? withJoinSignature(unsigned, throwawayKey, unsigned.body.validUntil) : unsigned;
   const planned = planSurveyedChange(draft, survey, options);
+  requireConfirmedIssuerRemovals(planned.issuers, options.issuerOf);
   if (plan === true) return showPlan(planned, options);
 
   const { after, refusals, signatures, soleSigner, kept } = planned;
@@ -390,11 +414,13 @@ export async function draftChange(
   if (after === null) throw changeRefusedError(refusals[0]);
   await checkAppSwitch(survey, draft);
 
-  for (const warning of changes.flatMap((change) => appWarnings(epoch, change, survey.reported)))
-    printNotice(`beware: ${warning}`);
-  const loneLimit = describeLoneLimit(epoch, draft);
-  if (loneLimit !== null) printNotice(`beware: ${loneLimit}`);
   if (epoch.issuers !== undefined) printNotice(kept);
+  const changesMembership = changes.some(({ change }) => MEMBERSHIP_CHANGES.includes(change));
+  const ownWarnings = [
+    ...changes.flatMap((change) => appWarnings(epoch, change, survey.reported)),
+    describeLoneLimit(epoch, draft) ?? [],
+  ].flat();
+  for (const warning of changesMembership ? planned.warnings : ownWarnings) printNotice(`beware: ${warning}`);
   if (output === undefined) return;
 
   await writeControlFile(output, draft);
@@ -403,7 +429,7 @@ export async function draftChange(
   );
   const epochs = epoch.epoch > 0 ? ['--epochs', 'EPOCHS'] : [];
   await writeLine(
-    commandLine`next: synod change sign ${output.path} --key OPERATOR.key --network GENESIS.json ${epochs}`,
+    commandLine`next: synod change sign ${output.path} --key OPERATOR.key --network GENESIS.json ${epochs} ${signFlags} ${issuerOfFlags(options.issuerOf ?? [])}`,
   );
 }
 
@@ -413,7 +439,7 @@ const definePromote = () =>
     .description(
       'Add the signature of a new replica key to a drafted change, to confirm that its node exists and has nearly ' +
         'caught up. Unlike in etcd, this command only signs the file, and changes nothing in the network. A change ' +
-        'from `change member add`, `change member rotate` or `recover draft` needs this signature as well as those of the ' +
+        'from `change party`, `change member add`, `change member rotate` or `recover draft` needs this signature as well as those of the ' +
         'operators.',
     )
     .argument('<file>', 'the file with the change; the signature is added to this file')

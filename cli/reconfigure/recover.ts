@@ -60,6 +60,7 @@ import { findGenesis, locateNetworkFiles, offlineCommand } from '../shared/netwo
 import { collectValues, type OptionsOf } from '../shared/options.ts';
 import { commandLine, writeLine } from '../shared/output.ts';
 import { overwriteOption, planOutput } from '../shared/output-files.ts';
+import { readKeptPartyFiles } from '../shared/party-record.ts';
 import { findObjection, objectionError } from '../shared/running-histories.ts';
 import { changeRefusedError } from './control.ts';
 import { describePlan, planEpochChange } from './epoch-plan.ts';
@@ -189,7 +190,9 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
   };
   const recovery = toWireOrder({ payload, signatures: [], joins: [], annex });
 
-  const change = planEpochChange(epoch, recovery, height, null);
+  const documents = epochs.documents.slice(0, epoch.epoch + 1);
+  const partyFiles = readKeptPartyFiles(location.genesisFile);
+  const change = planEpochChange(epoch, recovery, height, null, null, { documents, partyFiles });
   for (const line of describePlan(change)) await writeLine(line);
   if (change.after === null) throw changeRefusedError(change.refusals[0]);
 

@@ -118,6 +118,10 @@ export const commandErrors = {
     'the reconfiguration has not taken effect, but may still do so; see `synod change show`',
   ],
   'issuer-unknown': [usage, "the key is not one of the current issuers; sign with an issuer's key"],
+  'issuer-of-other-party': [
+    usage,
+    'the change removes the issuer of a member that stays; check the key, or confirm with `--issuer-of NAME`',
+  ],
   'grant-ended': [usage, "the allowlist entry has already expired by the chain's time; give a later `--until`"],
   'grant-not-decided': [failure, 'the grant may still be ordered; check `synod grant list`'],
   'no-log': [failure, "the node's data directory has no log; check `dataDir` in its config"],

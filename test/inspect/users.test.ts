@@ -50,7 +50,7 @@ class Network {
   }
 }
 
-t.test('[WHY-34] failed requests do not change the status of the network', async (t) => {
+t.test('[WHY-35] failed requests do not change the status of the network', async (t) => {
   const net = new Network();
   for (let turn = 0; turn < 30; turn++) for (const name of many('user')) net.answer(ALL, 'app-threw', { name });
   t.match(net.status(), { code: 'idle', level: 'well', headline: /`app-threw`/, ready: [true, true, true, true] });

@@ -88,7 +88,7 @@ function overrule(assessment: HealthAssessment, code: HealthAssessment['code'], 
 
 const isServing = ({ code }: HealthAssessment): boolean => code === 'idle' || code === 'served';
 
-/** [WHY-34] A health checker without an own node repeats which members say that their users fail, in its own words. */
+/** [WHY-35] A health checker without an own node repeats which members say that their users fail, in its own words. */
 function withFailingMembers(assessment: HealthAssessment, who: readonly string[]): HealthAssessment {
   if (who.length === 0 || !isServing(assessment)) return assessment;
 

@@ -94,7 +94,7 @@ t.test('[WHY-27] a fork is red at a member', async (t) => {
   );
 });
 
-t.test("[WHY-34] a member's failing users are a warning only outside a node's folder", async (t) => {
+t.test("[WHY-35] a member's failing users are a warning only outside a node's folder", async (t) => {
   const flags = { effect: 'blocks', isOfReplica: false, isAlerting: true } as const;
   const checks = [{ code: 'users-fail', words: 'slander', remedy: 'slander', peers: [], ...flags }];
   const health = {

@@ -13,38 +13,35 @@ export async function memberAdded(net: Consortium): Promise<void> {
   const newcomer = new Party(net.site, `new-${number}`, net.software.release);
   await newcomer.getHost(number, net.software);
   await net.introduce(newcomer.laptop);
-  const operator = hexIn(await newcomer.laptop.run(pages.change('synod keys generate operator.key issuer.key')));
-  const key = await observe(net, newcomer, author);
+  const { stdout } = await newcomer.laptop.run(pages.change('synod keys generate operator.key issuer.key'));
+  const [$OPERATOR = '', $ISSUER = ''] = stdout.match(/^\w+/gm) ?? [];
+  await observe(net, newcomer, author, pages.change('--operator $OPERATOR --issuer $ISSUER', { $OPERATOR, $ISSUER }));
   // [RLY-1] The newcomer is still an observer.
   await net.users[0]!.isServedAt(newcomer.api.url);
-  const add = pages.change(
-    'synod change member add east --key replica.key --operator OPERATOR-PUBLIC-KEY --address ws://10.0.0.5:7000 --out add.json',
-    {
-      east: newcomer.name,
-      'replica.key': key,
-      'OPERATOR-PUBLIC-KEY': operator,
-      'ws://10.0.0.5:7000': newcomer.address,
-    },
-  );
-  await author.shell.run(add);
+
+  newcomer.host.root.send(pages.change('/var/lib/synod/party.json'), newcomer.laptop, 'party.json');
+  await newcomer.laptop.run(pages.change('synod genesis sign party.json --key operator.key --key issuer.key'));
+  const file = `${newcomer.name}.json`;
+  newcomer.laptop.send('party.json', author.shell, file);
+  await author.shell.run(pages.change('synod change party add east.json --out add.json', { 'east.json': file }));
   await promote(net, newcomer, author, 'add.json');
   net.members.push(newcomer);
   await net.enlist();
 }
 
 /** Starts a node with a new key on an empty host, and returns that key when the node has caught up. */
-export async function observe(net: Consortium, party: Party, helper: Party): Promise<string> {
+export async function observe(net: Consortium, party: Party, helper: Party, partyKeys = ''): Promise<string> {
   const others = net.members.filter((member) => member !== party);
   const { root } = party.host;
   net.issuer.send('genesis.json', root);
   const $CHAIN = chainIdIn(await party.laptop.run(pages.change('synod genesis show genesis.json')));
   const join = pages.change(
-    'synod genesis join genesis.json --chain $CHAIN --to /var/lib/synod --name east --address ws://10.0.0.5:7000',
-    { $CHAIN, east: party.name, 'ws://10.0.0.5:7000': party.address },
+    'sudo synod genesis join genesis.json --chain $CHAIN --to /var/lib/synod --name east --address ws://10.0.0.5:7000',
+    { $CHAIN, east: party.name, 'ws://10.0.0.5:7000': party.address, 'sudo ': '' },
   );
   const peers = others.map(({ name, address }) => pages.change('--set peers.NAME=URL', { NAME: name, URL: address }));
   const key = hexIn(
-    await root.run(`SYNOD_PASSPHRASE='${party.passphrase}' ${join} ${configOptions()} ${peers.join(' ')}`),
+    await root.run(`SYNOD_PASSPHRASE='${party.passphrase}' ${join} ${partyKeys} ${configOptions()} ${peers.join(' ')}`),
   );
   await net.tellRecoveries(party.shell);
   // On a permissioned chain, a node that is no member needs a grant to read blocks.
@@ -59,8 +56,10 @@ export async function observe(net: Consortium, party: Party, helper: Party): Pro
 export async function promote(net: Consortium, party: Party, author: Party, file: string, key = 'replica.key') {
   await net.sign(author, file);
   author.shell.send(file, party.shell);
-  const values = { 'add.json': file, 'replica.key': key, HEIGHT: (await party.isReady()).height };
-  await party.shell.run(pages.change('synod change member promote add.json --key replica.key --at HEIGHT', values));
+  const values = { 'add.json': file, '/var/lib/synod/replica.key': key, HEIGHT: (await party.isReady()).height };
+  await party.shell.run(
+    pages.change('synod change member promote add.json --key /var/lib/synod/replica.key --at HEIGHT', values),
+  );
   party.shell.send(file, author.shell);
   await net.submit(author, file);
   party.backedUpTo = null;
@@ -68,8 +67,11 @@ export async function promote(net: Consortium, party: Party, author: Party, file
 
 export async function memberRemoved(net: Consortium): Promise<void> {
   const leaver = net.anyone();
-  const remove = pages.change('synod change member remove east --out remove.json', { east: leaver.name });
-  await net.change(net.anyone(leaver), remove);
+  const author = net.anyone(leaver);
+  // A member whose host was lost may not keep the leaver's party file.
+  const file = `${leaver.name}.json`;
+  leaver.laptop.send('party.json', author.shell, file);
+  await net.change(author, pages.change('synod change party remove east --out remove.json', { east: file }));
   const journal = `systemctl is-failed synod && journalctl -u synod -n 20 | grep ${pages.change('not-a-member')}`;
   await eventually('the process has ended', async () => (await leaver.host.root.quietly(journal)).ok, {
     pauseMs: 1_000,
@@ -77,12 +79,6 @@ export async function memberRemoved(net: Consortium): Promise<void> {
   await leaver.host.burn();
   net.members = net.members.filter((member) => member !== leaver);
   await net.enlist();
-
-  if (leaver.issuerKey === null) return;
-  const removeIssuer = pages.change('synod change param issuers --remove ISSUER-PUBLIC-KEY --out issuers.json', {
-    'ISSUER-PUBLIC-KEY': leaver.issuerKey,
-  });
-  await net.change(net.anyone(), removeIssuer);
 }
 
 export async function memberMoved(net: Consortium): Promise<void> {
