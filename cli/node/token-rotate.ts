@@ -3,7 +3,7 @@
 // The node cannot open the client key without a token, so the command needs the old one. That token comes from standard
 // input, because every user of the host can read a command's arguments. token-record.ts has the rules of a rotation.
 
-import { endOf, findSecret, newestSecretOf, type TokenRecord } from '../../daemon/access/token-record.ts';
+import { endOf, findSecret, lifetimeOf, newestSecretOf, type TokenRecord } from '../../daemon/access/token-record.ts';
 import { SECRETS_MAX, TOKEN, TOKEN_NAME, TokenStore } from '../../daemon/access/tokens.ts';
 import { usageError } from '../shared/errors.ts';
 import { decodeTextStrictly, readStandardInput, STANDARD_INPUT } from '../shared/input-files.ts';
@@ -15,7 +15,7 @@ import { withTokenLock } from './token-lock.ts';
 import { makeRedirectedOutputPrivate, NEW_BACKUP_NOTICE, printToken } from './token-output.ts';
 
 /** A later end has no ISO text with a year of four digits. */
-const LAST_TIME = Date.parse('9999-12-31T00:00:00Z');
+const LAST_TIME = Date.UTC(9999, 11, 31);
 
 interface RotateOptions {
   readonly overlap: number;
@@ -105,10 +105,8 @@ async function readOldToken(name: string, record: TokenRecord): Promise<string> 
 
 /** Returns the end of a token that is valid from now on for as long as the newest token was. */
 function endAfterSameLifetime(record: TokenRecord): number {
-  const { created, until } = newestSecretOf(record);
-  if (until === undefined) return Number.POSITIVE_INFINITY;
-
-  const lifetimeMs = Date.parse(until) - Date.parse(created);
+  const lifetimeMs = lifetimeOf(newestSecretOf(record));
+  if (lifetimeMs === Number.POSITIVE_INFINITY) return lifetimeMs;
   if (lifetimeMs > 0) return Math.min(Date.now() + lifetimeMs, LAST_TIME);
   throw usageError("the old token's lifetime is unknown", 'Give --until with a date, or with `never`.');
 }

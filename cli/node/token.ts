@@ -265,7 +265,8 @@ async function createToken(
 
 /** `created` and `until` are those of the newest token. `older` has the others that still work. */
 function describeRecord(name: string, record: TokenRecord | null) {
-  if (record === null) return { name, roles: [], created: null, until: null, clientKey: null, older: [] };
+  if (record === null)
+    return { name, roles: [], created: null, until: null, isExpired: false, clientKey: null, older: [] };
 
   const { created, until = null } = newestSecretOf(record);
   const older = secretsOf(record)
@@ -275,7 +276,8 @@ function describeRecord(name: string, record: TokenRecord | null) {
       created: secret.created,
       until: Number.isFinite(endOf(secret)) ? new Date(endOf(secret)).toISOString() : null,
     }));
-  return { name, roles: record.roles, created, until, clientKey: record.clientKey, older };
+  const isExpired = endOf(newestSecretOf(record)) <= Date.now();
+  return { name, roles: record.roles, created, until, isExpired, clientKey: record.clientKey, older };
 }
 
 async function listTokens(node: string | undefined, options: Options): Promise<void> {
@@ -294,7 +296,7 @@ async function listTokens(node: string | undefined, options: Options): Promise<v
     ];
     if (held.includes(row)) return [toCells(`${row.name} (on hold)`, row)];
 
-    const label = Date.parse(row.until ?? '') <= Date.now() ? `${row.name} (expired)` : row.name;
+    const label = row.isExpired ? `${row.name} (expired)` : row.name;
     return [toCells(label, row), ...row.older.map((older) => toCells(`${row.name} (older)`, older))];
   });
   await writeLine(formatTable([['name', 'roles', 'created', 'until', 'client key'], ...cells]));

@@ -8,8 +8,7 @@ import { fileBytesMax, type NodeConfig } from '../../daemon/config.ts';
 import { isLoopback, isOwnAddress } from './addresses.ts';
 import { readTextFile } from './input-files.ts';
 import { formatUrlHost } from './options.ts';
-
-const HTTPS_PORT = 443;
+import { portOf } from './values.ts';
 
 /** Returns null if the config has no certificate, or if that file is unusable. */
 export function readOwnCertificate({ http }: NodeConfig): X509Certificate | null {
@@ -29,7 +28,7 @@ export function findCertifiedUrl(config: NodeConfig, configured: string): string
   if (url.protocol !== 'https:' || config.http === null) return configured;
 
   const certificate = readOwnCertificate(config);
-  const port = Number(url.port || HTTPS_PORT);
+  const port = portOf(url);
   const listener = httpListenersOf(config.http).find((each) => each.port === port);
   if (certificate === null || listener === undefined) return null;
 

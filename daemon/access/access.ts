@@ -69,7 +69,7 @@ export interface Reader {
   readonly isBound: boolean;
 }
 
-export interface Refusal {
+export interface TokenRefusal {
   readonly code: 'token-missing' | 'token-unknown' | 'role-missing' | 'damaged';
   readonly message: string;
   /** The end of an expired token, in ms. */
@@ -146,7 +146,7 @@ export class Access {
   }
 
   /** [AUTH-1] Returns the holder of the request's token, null if the request may pass without one, or a refusal. */
-  authorize(role: AccessRole | 'public', authorization = ''): TokenHolder | Refusal | null {
+  authorize(role: AccessRole | 'public', authorization = ''): TokenHolder | TokenRefusal | null {
     if (role === 'public') return null;
 
     const isOpen = this.#isRoleOpen(role);
@@ -187,7 +187,7 @@ export class Access {
 }
 
 /** [AUTH-23] Only the code `damaged` invites a retry. `remedy` says how to get a new token. */
-function refuseToken(check: Exclude<TokenCheck, { status: 'valid' }>, remedy: string): Refusal {
+function refuseToken(check: Exclude<TokenCheck, { status: 'valid' }>, remedy: string): TokenRefusal {
   switch (check.status) {
     case 'unknown':
       return {

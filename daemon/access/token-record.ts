@@ -97,6 +97,9 @@ const toText = (ms: number): string | undefined => (Number.isFinite(ms) ? new Da
 /** Returns the time in ms from which the token is refused, or infinity. */
 export const endOf = ({ until, replacedUntil }: TokenSecret): number => Math.min(toMs(until), toMs(replacedUntil));
 
+/** Returns the milliseconds from a token's creation to its expiry; infinity if it never expires. */
+export const lifetimeOf = ({ created, until }: TokenSecret): number => toMs(until) - toMs(created);
+
 /** True if `other` is a copy of this record that has a newer token. */
 export const isOutdatedBy = (record: TokenRecord, other: TokenRecord): boolean =>
   idOf(record) === idOf(other) && toMs(newestSecretOf(other).created) > toMs(newestSecretOf(record).created);

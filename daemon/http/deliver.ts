@@ -37,12 +37,13 @@ import type { RefusalFinality } from '../gateway/finality.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
 import type { FrameCache } from '../gateway/recent-blocks.ts';
 import type { ReplicaPort } from '../ports.ts';
+import type { ProblemCode } from '../shared/problem-codes.ts';
 import { type LogMark, markInBlock, type ReaderLags, type ReaderProgress } from '../telemetry/reader-lag.ts';
 import { SERVED } from '../telemetry/service-meter.ts';
 import { type Exchange, isProblem, type Reply } from './exchange.ts';
 import type { HeightWaits } from './height-waits.ts';
 import { parameters, parseInteger } from './parameters.ts';
-import { httpProblem, missingBlockProblem, type Problem, type ProblemCode, standardProblem } from './problem.ts';
+import { httpProblem, missingBlockProblem, type Problem, standardProblem } from './problem.ts';
 import type { delivery } from './schemas.ts';
 
 const PAGE = { bytesMax: 512 << 10, blocksMax: 256 } as const;

@@ -37,7 +37,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import type { Access, Refusal } from '../access/access.ts';
+import type { Access, TokenRefusal } from '../access/access.ts';
 import type { ReadKind, TimeAccount } from '../access/budget.ts';
 import { type HttpListener, httpListenersOf, isExemptFromTls, type RoleSettings } from '../access/roles.ts';
 import { ABANDONED, RequestScope } from '../access/scheduling.ts';
@@ -653,7 +653,7 @@ export class HttpApi {
   }
 
   /** [AUTH-23] Returns the answer for a refused token, and logs a fault of this node. */
-  #toProblem({ code, message, expiredAt, error }: Refusal, route: string): Problem {
+  #toProblem({ code, message, expiredAt, error }: TokenRefusal, route: string): Problem {
     if (error !== undefined) this.#options.onError?.(error, route);
     if (code === 'damaged') return httpProblem(code, message, { retryAfterSeconds: 1 });
     if (expiredAt === undefined) return httpProblem(code, message);

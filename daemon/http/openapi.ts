@@ -5,9 +5,9 @@
 import { z } from 'zod';
 import { provisionalCodes } from '../gateway/finality.ts';
 import { experimentalMark } from '../inspect/experimental.ts';
+import { type ProblemCode, problems } from '../shared/problem-codes.ts';
 import type { Route } from './exchange.ts';
 import { parameterLocation, type RouteParameter } from './parameters.ts';
-import { type ProblemCode, problems } from './problem.ts';
 import * as schemas from './schemas.ts';
 
 /** The description of a route. */

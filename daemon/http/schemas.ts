@@ -26,7 +26,7 @@ import { actionCodes } from '../inspect/why/causes.ts';
 import { namedConsensusSchema } from '../inspect/why/consensus.ts';
 import { notReadyCodes } from '../inspect/why/diagnosis.ts';
 import { reportSchema } from '../inspect/why/schema.ts';
-import { type ProblemCode, problems } from './problem.ts';
+import { type ProblemCode, problems } from '../shared/problem-codes.ts';
 
 export {
   findingSchema as finding,

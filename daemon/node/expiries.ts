@@ -15,7 +15,7 @@ export interface OwnToken {
   readonly until?: string | undefined;
 }
 
-export interface Credentials {
+export interface OwnCredentials {
   /** Without the revoked ones. */
   readonly tokens: readonly OwnToken[];
   /** The other keys that may have a grant, in hex, each with the words for its holder. */
@@ -29,7 +29,7 @@ interface Expiry {
 }
 
 /** [WHY-34] Returns a sentence for the tokens that are due, and one for the grants. */
-export function findExpiries({ tokens, keys, grants }: Credentials, now: number): NodeFacts['expiries'] {
+export function findExpiries({ tokens, keys, grants }: OwnCredentials, now: number): NodeFacts['expiries'] {
   const ofTokens = tokens.flatMap(({ name, until }) =>
     until === undefined ? [] : { subject: `token ${name}`, end: Date.parse(until) },
   );

@@ -18,9 +18,9 @@
 // Example: a ledger submits once a minute, and its grant ends. After its third failure the streak has lasted for two
 // minutes. The streak ends with the next success, or two minutes after the ledger's last attempt.
 
-import { problems } from '../http/problem.ts';
 import type { FailingUsers, NodeFacts, OwnUsers } from '../inspect/why/checks.ts';
 import { MEMORY_MS, median, type RequestKind } from '../inspect/why/service.ts';
+import { problems } from '../shared/problem-codes.ts';
 
 export const SERVED = 'served';
 /** The result of a request that says nothing about the service, unless it has waited half the overdue time. */

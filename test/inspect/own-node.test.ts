@@ -2,7 +2,6 @@
 
 import { readFileSync } from 'node:fs';
 import t from 'tap';
-import { problems } from '../../daemon/http/problem.ts';
 import { IncidentTracker } from '../../daemon/inspect/reports/incidents.ts';
 import { assessHealthAtNode } from '../../daemon/inspect/reports/own-node.ts';
 import { decodeReport, encodeReport, type SelfReport } from '../../daemon/inspect/reports/self-report.ts';
@@ -11,6 +10,7 @@ import { assessHealth, healthStatusOf } from '../../daemon/inspect/why/health.ts
 import type { Report } from '../../daemon/inspect/why/schema.ts';
 import type { RequestKind } from '../../daemon/inspect/why/service.ts';
 import { projectPath } from '../../daemon/process/project-files.ts';
+import { problems } from '../../daemon/shared/problem-codes.ts';
 import { createGrowthMeter, HealthMonitor } from '../../daemon/telemetry/health-monitor.ts';
 import { CALLERS, mustOperatorRepair } from '../../daemon/telemetry/own-users.ts';
 import {

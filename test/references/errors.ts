@@ -3,8 +3,8 @@
 
 import { commandErrors, EXIT, explainError } from '../../cli/shared/errors.ts';
 import { clientErrors } from '../../client/errors.ts';
-import { problems } from '../../daemon/http/problem.ts';
 import { HistoryError } from '../../daemon/node/history-error.ts';
+import { problems } from '../../daemon/shared/problem-codes.ts';
 import { GuardError, guardSentences, KeyError, keySentences } from '../../keys/errors.ts';
 import type { ControlProblem } from '../../protocol/engine/chain-state.ts';
 import type { ControlFlaw } from '../../protocol/epoch/control.ts';

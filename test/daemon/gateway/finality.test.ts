@@ -96,6 +96,7 @@ t.test('a token is unknown only after a restored node has its tokens', async (t)
   let damage: Report['damage'] = [{ part: 'tokens', what: 'lost', at: 0, isHealed: false }];
   const access = {
     authorize: () => ({ code: 'token-unknown', message: 'unknown' }) as const,
+    checkToken: () => ({ status: 'unknown' }) as const,
     findTokenHolder: () => null,
   };
   const { url } = await world(t, { access, trouble: () => ({ damage }) });

@@ -149,7 +149,7 @@ async function replaceFirm(t: Test, protocol: Protocol): Promise<void> {
   t.same([paymentsOf('north'), paymentsOf('west')], [northLoad.acknowledged, westLoad.acknowledged]);
 }
 
-for (const protocol of casesOf<Protocol>(['pbft', 'raft', 'cheap-paxos'], ['pbft']))
+for (const protocol of casesOf(['pbft', 'raft', 'cheap-paxos'] as const, ['pbft']))
   t.test(`[FND-11] ${protocol}: one change replaces a firm under load`, { timeout: 0 }, (t) =>
     replaceFirm(t, protocol),
   );
