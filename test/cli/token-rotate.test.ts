@@ -62,9 +62,9 @@ t.test('rotations at the same time lose no token', async (t) => {
 
 t.test('[AUTH-22] a restore brings back a rotation, and no token that a newer backup shows as replaced', async (t) => {
   const { token } = await new TokenStore(at('net/node-1/data')).create('shop', ['submit']);
-  await run('backup net/node-1 --out series --keep 3');
+  await net.ok('backup', 'net/node-1', '--out', 'series/backup-000001');
   const fresh = JSON.parse((await rotate('shop net/node-1 --overlap 0 --json', token)).stdout).token;
-  await run('backup net/node-1 --out series --keep 3');
+  await net.ok('backup', 'net/node-1', '--out', 'series/backup-000002');
 
   t.match(await run('restore series --to newest --new-key'), { code: 0, stdout: '--from-backup shop`' });
   t.match(await rotate('shop newest', fresh), { code: 2, stderr: /on hold.*--from-backup shop/s });
@@ -77,7 +77,7 @@ t.test('[AUTH-22] a restore brings back a rotation, and no token that a newer ba
   t.match(await run('node token import older --from-backup shop'), { code: 2 });
 
   await run('node token revoke shop net/node-1');
-  await run('backup net/node-1 --out series --keep 3');
+  await net.ok('backup', 'net/node-1', '--out', 'series/backup-000003');
   await run('restore series/backup-000002 --to revoked --new-key');
   t.match(await run('node token import revoked --from-backup shop'), { code: 2, stderr: /no token on hold/ });
 });
