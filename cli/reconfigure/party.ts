@@ -18,7 +18,7 @@ import { fromCheckedHex } from '../shared/input-files.ts';
 import { resolvePublicKey } from '../shared/key-files.ts';
 import { commandLine, printNotice, writeLine } from '../shared/output.ts';
 import { readPartyFile } from '../shared/party-files.ts';
-import { matchIssuers } from '../shared/party-record.ts';
+import { matchIssuers, membershipOf } from '../shared/party-record.ts';
 import { type EpochSurvey, keepPartyFilesOrWarn } from './control.ts';
 import { issuerOfOption } from './issuer-plan.ts';
 import { addDraftCommand, type DraftOptions, draftChange, editIssuers } from './member.ts';
@@ -110,7 +110,15 @@ async function draftPartyChange(
   await draftChange(options, changes, {
     partyFiles,
     signFlags: given.newcomer === undefined ? [] : ['--parties', given.newcomer],
-    furtherChanges: (survey) => changeIssuers(survey, leaver, newcomer, options.issuer),
+    furtherChanges: (survey) => {
+      // Anybody can sign a file with new keys under the name of another member.
+      if (leaverFile !== undefined && membershipOf(leaverFile.party, survey.documents) !== 'current')
+        throw usageError(
+          `${given.leaver} does not have the keys of the member ${leaver} in epoch ${survey.epoch.epoch}`,
+          'Give the name of the member that leaves, in place of this file.',
+        );
+      return changeIssuers(survey, leaver, newcomer, options.issuer);
+    },
   });
   if (options.out === undefined) return;
 

@@ -4,7 +4,9 @@
 import { cpSync, existsSync } from 'node:fs';
 import t, { type Test } from 'tap';
 import { readControlFile } from '../../cli/shared/control-file.ts';
+import { createParty, signPartyFile } from '../../cli/shared/party-files.ts';
 import { toHex } from '../../crypto/bytes.ts';
+import { SecretKey } from '../../keys/keypair.ts';
 import { PartyNet } from '../support/hosts/party-net.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -81,4 +83,19 @@ t.test('a change of the firms neither closes nor opens a chain', async (t) => {
   const closed = await found(t, { a: 'a', b: null, c: null, d: null, e: null });
   await closed.net.assemble(['a', 'b', 'c', 'd', 'e']);
   t.match(await closed.run('change party remove a --plan'), { code: 2, stderr: /no issuer would remain/ });
+});
+
+t.test("[FND-11] a leaver's file cannot name another member", async (t) => {
+  const { net, run } = await found(t, { a: 'a', b: 'b', c: 'c', d: 'd' });
+  await net.assemble(['a', 'b', 'c', 'd']);
+  const operator = SecretKey.generate();
+  const party = { name: 'c', address: 'ws://127.0.0.1:1' };
+  cpSync(await createParty(net.at('impostor'), party, operator.publicKey, null), net.at('b.json'));
+  await signPartyFile(net.at('b.json'), operator);
+
+  t.match(await run('change party replace b.json new.json --out change.json'), {
+    code: 2,
+    stderr: /b.json does not have the keys of the member c/,
+  });
+  t.notOk(existsSync(net.at('change.json')));
 });
