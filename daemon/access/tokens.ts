@@ -109,8 +109,19 @@ export const tokenFolderOf = (dataDir: string): string => join(dataDir, 'tokens'
 
 const generateToken = (name: string): string => `synod_${name}_${toHex(randomBytes(32))}`;
 
-/** Stands for the unknown id of a damaged record. Its revocation ends no token, but shows that the file was removed. */
-const idOfDamaged = (name: string): string => createHash('sha256').update(`damaged ${name}`).digest('hex');
+const prefixOfDamaged = (name: string): string =>
+  createHash('sha256').update(`damaged ${name}`).digest('hex').slice(0, 48);
+
+/** Stands for the unknown id of a damaged record. It holds the name and the time, in the form of any other id. */
+const idOfDamaged = (name: string): string => prefixOfDamaged(name) + Date.now().toString(16).padStart(16, '0');
+
+/** [AUTH-21] True if one of these revocations has the record's id, or has its name and is not older than the record. */
+function isRevokedBy(revoked: readonly string[], name: string, record: TokenRecord): boolean {
+  const prefix = prefixOfDamaged(name);
+  const isOfDamagedCopy = (id: string) =>
+    id.startsWith(prefix) && Number.parseInt(id.slice(prefix.length), 16) >= Date.parse(record.created);
+  return revoked.includes(idOf(record)) || revoked.some(isOfDamagedCopy);
+}
 
 /** Unlike `existsSync`, throws if the system cannot tell. */
 const isPresent = (path: string): boolean => statSync(path, { throwIfNoEntry: false }) !== undefined;
@@ -182,7 +193,7 @@ export class TokenStore {
   #checkWithoutFile(token: string, name: string): TokenCheck {
     const seen = this.#seenRecords.get(name);
     const wasKnown = seen !== undefined && findSecret(seen, token) !== undefined;
-    if (wasKnown && !this.#isRevoked(idOf(seen)) && !this.#isRevoked(idOfDamaged(name)))
+    if (wasKnown && !this.#isRevoked(idOf(seen)) && !isRevokedBy(this.listRevoked(), name, seen))
       return unreadable(name, 'the file has vanished');
     return { status: isPresent(this.#directory) ? 'unknown' : 'no-tokens' };
   }
@@ -272,10 +283,12 @@ export class TokenStore {
 
   /** Revokes all tokens of a name, also if they are on hold. Returns false if there is no such name. */
   async revoke(name: string): Promise<boolean> {
-    const record = this.readRecord(name) ?? this.readHeld().get(name);
-    if (record === undefined && !this.listNames().includes(name)) return false;
+    const own = this.#readFile(name);
+    const record = typeof own === 'string' ? this.readHeld().get(name) : own;
+    const ids = [record && idOf(record), own === 'damaged' ? idOfDamaged(name) : undefined].flatMap((id) => id ?? []);
+    if (ids.length === 0) return false;
 
-    await this.addRevoked([record === undefined ? idOfDamaged(name) : idOf(record)]);
+    await this.addRevoked(ids);
     await rm(join(this.#directory, name), { force: true });
     await syncDirectory(this.#directory);
     return true;
@@ -359,8 +372,8 @@ export class TokenStore {
 
   /** Returns why the tokens and revocations are refused, or null if they were added. */
   async #addTokens({ tokens, revoked }: Omit<TokenSet, 'at'>): Promise<string | null> {
-    const isUnrevoked = ([, record]: [string, TokenRecord]) =>
-      !this.#isRevoked(idOf(record)) && !revoked.includes(idOf(record));
+    const allRevoked = [...this.listRevoked(), ...revoked];
+    const isUnrevoked = ([name, record]: [string, TokenRecord]) => !isRevokedBy(allRevoked, name, record);
     const stored = Object.entries(this.export().tokens);
     const own = new Map(stored.filter(isUnrevoked));
     const given = new Map(Object.entries(tokens).filter(isUnrevoked));
@@ -397,7 +410,8 @@ export class TokenStore {
     const path = this.#pathOf('held');
     const set = existsSync(path) ? tryParseJsonAs(tokenSetSchema, readText(path)) : null;
     const records = Object.entries(set?.tokens ?? {});
-    return new Map(records.filter(([, record]) => isIntact(record) && !this.#isRevoked(idOf(record))));
+    const revoked = records.length > 0 ? this.listRevoked() : [];
+    return new Map(records.filter(([name, record]) => isIntact(record) && !isRevokedBy(revoked, name, record)));
   }
 
   /** [AUTH-15] Puts a backup's records on hold. `exported` is the text of its `exportForBackup`. */

@@ -2,6 +2,7 @@
 
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
 import { SECRETS_MAX, type TokenSet, TokenStore, tokenSetSchema } from '../../../daemon/access/tokens.ts';
@@ -222,4 +223,30 @@ t.test('[AUTH-23] a lost record or folder is not a revocation', async (t) => {
   writeFileSync(join(tokens.dataDir, 'tokens/shop'), '');
   await tokens.revoke('shop');
   t.equal(tokens.check(token).status, 'unknown', 'a damaged record can be revoked');
+});
+
+t.test('[AUTH-21] the revocation of a damaged record ends its other copies, and no later token', async (t) => {
+  const revoker = node();
+  const other = node();
+  const restored = node();
+  const { token: first } = await revoker.create('shop', ['submit']);
+  const { token: bystander } = await revoker.create('ops', ['read']);
+  const second = await rotate(revoker, first);
+  const before = exported(revoker);
+  await other.import(before);
+  await restored.hold(Buffer.from(JSON.stringify(before)));
+
+  writeFileSync(join(revoker.dataDir, 'tokens/shop'), '');
+  await revoker.revoke('shop');
+  await revoker.import(before);
+  await other.import(exported(revoker));
+  await restored.addRevoked(revoker.listRevoked());
+  t.match(await restored.reviveHeld(['shop']), 'no token named shop');
+  for (const tokens of [revoker, other])
+    t.strictSame(statuses(tokens, [first, second, bystander]), ['unknown', 'unknown', 'valid']);
+
+  await pause(2);
+  const { token: successor } = await revoker.create('shop', ['submit']);
+  t.equal(await other.import(exported(revoker)), null);
+  t.strictSame(statuses(other, [second, successor]), ['unknown', 'valid']);
 });
