@@ -19,6 +19,7 @@ import { announceSecretAccess } from '../../keys/secret-access.ts';
 import { isSystemErrorOf } from '../../protocol/base/system-error.ts';
 import { usageError } from './errors.ts';
 import { fromCheckedHex, InputError, parseJsonText, readTextFile } from './input-files.ts';
+import { resolveLinks } from './links.ts';
 import { quoteWord } from './output.ts';
 import { planOutput } from './output-files.ts';
 import { asksKeyboard, readOrPromptPassphrase } from './passphrase.ts';
@@ -70,7 +71,8 @@ export function tryInspectKeyFile(path: string): ReturnType<typeof inspectKeyFil
  */
 export async function openKeyFile(path: string, passphraseFile: string | undefined): Promise<SecretKey> {
   const passphrase = await choosePassphraseSource(path, passphraseFile);
-  const { secret } = await loadKey({ path, passphrase, rootOpensAny: true });
+  const isSudo = process.geteuid?.() === 0 && existsSync(path);
+  const { secret } = await loadKey({ path: isSudo ? resolveLinks(path) : path, passphrase, rootOpensAny: true });
   return secret;
 }
 

@@ -18,19 +18,19 @@ import {
   fchmodSync,
   lstatSync,
   openSync,
-  realpathSync,
   rmSync,
   type Stats,
   statSync,
   writeFileSync,
 } from 'node:fs';
 import { type FileHandle, open, rename, writeFile } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { Option } from 'commander';
 import { errnoOf } from '../../keys/errors.ts';
 import { publishFileExclusively } from '../../keys/exclusive-file.ts';
 import { syncDirectory } from '../../storage/files.ts';
 import { CommandError } from './errors.ts';
+import { resolveLinks } from './links.ts';
 
 /** Only the owner may read the file. */
 export const PRIVATE = 0o600;
@@ -69,6 +69,7 @@ export function planOutput(flag: string, path: string | undefined, replacing?: R
   if (path === undefined) return undefined;
 
   requireFolder(flag, path);
+  const resolved = resolveLinks(path);
   const existing = statSync(path, { throwIfNoEntry: false }) ?? lstatSync(path, { throwIfNoEntry: false });
   // A pipe or a terminal, such as /dev/stdout, holds nothing that could be lost.
   if (existing?.isFIFO() || existing?.isCharacterDevice())
@@ -79,13 +80,12 @@ export function planOutput(flag: string, path: string | undefined, replacing?: R
     throw outputExistsError(flag, path, replacing, isEarlierOutput);
 
   // A link keeps leading to the file.
-  const target = existing === undefined ? path : realpathSync(path);
-  requireWritableFolder(flag, path, dirname(target));
+  requireWritableFolder(flag, path, dirname(resolved));
   const publish = existing === undefined ? publishFileExclusively : rename;
   return {
     path,
     write: (content, mode) =>
-      writeThroughDraft(target, content, mode, publish).catch((error: unknown) => {
+      writeThroughDraft(resolved, content, mode, publish).catch((error: unknown) => {
         throw errnoOf(error) === 'EEXIST' ? outputExistsError(flag, path) : error;
       }),
   };
@@ -97,9 +97,11 @@ export function planOutput(flag: string, path: string | undefined, replacing?: R
  * A missing file is created with `modeIfNew`.
  */
 export async function updateFile(path: string, content: FileContent, modeIfNew: number = PUBLIC): Promise<void> {
-  if (!existsSync(path)) return writeThroughDraft(path, content, modeIfNew, rename);
-  const replaced = statSync(path);
-  await writeThroughDraft(realpathSync(path), content, replaced.mode & 0o777, rename, replaced);
+  const target = existsSync(path) ? resolveLinks(path) : join(resolveLinks(dirname(path)), basename(path));
+  // If a link has appeared meanwhile, it is replaced, and gives the file neither an owner nor a mode.
+  const replaced = lstatSync(target, { throwIfNoEntry: false });
+  if (!replaced?.isFile()) return writeThroughDraft(target, content, modeIfNew, rename);
+  await writeThroughDraft(target, content, replaced.mode & 0o777, rename, replaced);
 }
 
 /**

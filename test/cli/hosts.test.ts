@@ -10,9 +10,10 @@ import { join } from 'node:path';
 import t from 'tap';
 import { requireFreeSpace } from '../../cli/node/backup.ts';
 import { checkAddressFamily, checkFilePermissions } from '../../cli/node/doctor/host.ts';
-import { inspectKeyFile, openKeyFile } from '../../cli/shared/key-files.ts';
+import { inspectKeyFile, openKeyFile, writeKeyFile } from '../../cli/shared/key-files.ts';
 import { loadNodeConfigAsOwner } from '../../cli/shared/network.ts';
 import { createLocalNetwork, createSignState, planRemoteReplicas } from '../../cli/shared/network-files.ts';
+import { planOutput, updateFile } from '../../cli/shared/output-files.ts';
 import { native } from '../../crypto/native.ts';
 import { loadGenesis, toListenOptions } from '../../daemon/config.ts';
 import { writeSavedState } from '../../hosting/execution/saved-state.ts';
@@ -145,6 +146,33 @@ t.test("root leaves only files of the node's user", { skip }, async (t) => {
   );
   fs.chownSync(at('data/tokens/ops'), 0, 0);
   t.match(await synod(['doctor', node, '--timeout', '100ms']), { code: 1, stdout: /chown -R 54321 .*tokens\/ops/ });
+});
+
+t.test("[KEY-3] root follows no link of the node's user", { skip }, async (t) => {
+  const dir = testdir(t);
+  const at = (path: string) => join(dir, path);
+  fs.mkdirSync(at('private'));
+  fs.writeFileSync(at('private/victim'), 'unchanged');
+  await writeKeyFile(at('private/other.key'), SecretKey.generate(), null);
+  const links = { change: 'private/victim', folder: 'private', device: '/dev/null', key: 'private/other.key' };
+  for (const [link, target] of Object.entries(links)) {
+    fs.symlinkSync(target, at(link));
+    fs.lchownSync(at(link), 54_321, 54_321);
+  }
+  fs.symlinkSync('change', at('indirect'));
+
+  const refusal = { message: /is a link of user 54321/ };
+  const replacing = { kind: { name: 'any file', matches: () => true }, overwrite: true };
+  for (const path of ['change', 'indirect', 'folder/victim', 'folder/new', 'device'].map(at)) {
+    t.throws(() => planOutput('--out', path, replacing), refusal, path);
+    if (path !== at('device')) await t.rejects(updateFile(path, 'changed'), refusal, path);
+  }
+  await t.rejects(openKeyFile(at('key'), undefined), refusal);
+  t.equal(fs.readFileSync(at('private/victim'), 'utf8'), 'unchanged');
+
+  fs.lchownSync(at('change'), 0, 0);
+  await updateFile(at('indirect'), 'changed');
+  t.equal(fs.readFileSync(at('private/victim'), 'utf8'), 'changed', "root's own links count");
 });
 
 t.test('a hidden link in a backup does not lead root to another file', async (t) => {
