@@ -110,11 +110,6 @@ export class Access {
     return this.#pastIssuers.exist || this.#hasIssuers;
   }
 
-  /** From now on, the earlier token of the commands in the node's folder is unknown. */
-  replaceOwnToken(token: string): void {
-    this.#tokens.replaceOwnToken(token);
-  }
-
   close(): void {
     this.#watcher?.close();
   }

@@ -5,7 +5,8 @@
 //   - A new reading key. This node serves that key as a named client, which a backup needs.
 //   - A pass for that key from each replica key (keys/reader-pass.ts). Other nodes accept it while this node is down.
 //   - A new token for this node's HTTP API. It dies with the process, so it is worthless to a program that takes the
-//     port while the node is down. If such a program keeps the port, the node replaces the token (node/services.ts).
+//     port while the node is down. That program may still be there when the node starts. So the file first has a
+//     void token, and gets the real one when the node holds its ports (node/services.ts).
 // Nothing in the file can vote, or write to a permissioned chain.
 //
 // The same file names the application, because the node may have got it from its command line and not from the config.
@@ -42,11 +43,11 @@ const schema = z.object({
 });
 const readerFilePath = ({ dataDir }: NodeConfig): string => join(dataDir, 'reader.json');
 
-export const generateOwnToken = (): string => OWN_TOKEN_PREFIX + toHex(randomBytes(32));
+const generateOwnToken = (): string => OWN_TOKEN_PREFIX + toHex(randomBytes(32));
 
 /**
- * Writes the file. Returns the config with the new key among its clients, and with the new token.
- * `saveOwnToken` writes the file again, with another token.
+ * Writes the file, with a void token. Returns the config with the new key among its clients, and with the real token.
+ * `saveOwnToken` writes the file again, with that token.
  */
 export async function createLocalCredentials(
   config: NodeConfig,
@@ -59,7 +60,7 @@ export async function createLocalCredentials(
 
   const [app, appSocket] = [config.app, config.appSocket].map((path) => path && resolve(path));
   const content = { seed: toHex(seed), passes: toHex(passes), app, appOptions: config.appOptions, appSocket };
-  const saveOwnToken = (token: string): Promise<void> => {
+  const save = (token: string): Promise<void> => {
     const text = JSON.stringify({ ...content, token: token.slice(OWN_TOKEN_PREFIX.length) });
     return writeFileAtomically(readerFilePath(config), Buffer.from(text)).catch((error) =>
       logger.warn(
@@ -68,11 +69,11 @@ export async function createLocalCredentials(
       ),
     );
   };
-  const ownToken = generateOwnToken();
-  await saveOwnToken(ownToken);
+  await save(generateOwnToken());
 
+  const ownToken = generateOwnToken();
   const clients = { ...config.clients, [OWN_READER]: toHex(publicKey) };
-  return { ...config, clients, ownToken, saveOwnToken };
+  return { ...config, clients, ownToken, saveOwnToken: () => save(ownToken) };
 }
 
 function readReaderFile(config: NodeConfig) {

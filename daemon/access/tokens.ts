@@ -151,17 +151,13 @@ function checkAgainstRecord(token: string, name: string, record: TokenRecord): T
 export class TokenStore {
   readonly #directory: string;
   /** The running node's token for the commands in its folder. It has no file here. */
-  #ownRecord: TokenRecord | null = null;
+  readonly #ownRecord: TokenRecord | null;
   /** The last record of each name that `check` has read, for at most TOKENS_MAX names. It never admits a token. */
   readonly #seenRecords = new Map<string, TokenRecord>();
 
   constructor(dataDir: string, ownToken?: string) {
     this.#directory = tokenFolderOf(dataDir);
-    if (ownToken !== undefined) this.replaceOwnToken(ownToken);
-  }
-
-  replaceOwnToken(token: string): void {
-    this.#ownRecord = createRecord(token, ['read', 'submit']);
+    this.#ownRecord = ownToken === undefined ? null : createRecord(ownToken, ['read', 'submit']);
   }
 
   /** [AUTH-3] [AUTH-23] Judges a token at this moment. Never throws. */

@@ -19,7 +19,7 @@ import { lastAgreedEpoch } from '../../protocol/epoch/document.ts';
 import { rulesPayload } from '../../protocol/epoch/rules.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Access } from '../access/access.ts';
-import { createLocalCredentials, generateOwnToken } from '../access/local-credentials.ts';
+import { createLocalCredentials } from '../access/local-credentials.ts';
 import { TokenStore } from '../access/tokens.ts';
 import { hasApp } from '../config.ts';
 import { askForRecentBlock, ChainTime } from '../gateway/chain-time.ts';
@@ -294,9 +294,9 @@ async function openTransport(
 }
 
 type HttpContext = NodeContext & { readonly config: Awaited<ReturnType<typeof createLocalCredentials>> };
-type HttpParts = { readonly access: Access } & Pick<
+type HttpParts = Pick<
   HttpApiOptions,
-  'app' | 'time' | 'feed' | 'readerLags' | 'limits' | 'gateway' | 'onError'
+  'access' | 'app' | 'time' | 'feed' | 'readerLags' | 'limits' | 'gateway' | 'onError'
 >;
 
 /** Returns null if the config has no HTTP API. */
@@ -338,34 +338,24 @@ async function openHttp(context: HttpContext, role: RoleParts, parts: HttpParts)
   );
   const monitored = { reporter: parts.feed, http: config.http, api, certificate };
   addHttpFacts(config.member, monitored);
-  releaseOwnToken(context, parts.access, api, (token) => startSelfRequest(context, monitored, token));
+  await releaseOwnToken(context, api, () => startSelfRequest(context, monitored, config.ownToken));
   return api;
 }
 
 /**
- * [AUTH-18] Calls `onReleased` with the node's own token, once the node holds its ports for users.
- * Until then, the commands in its folder may give their token to another program. So that token must never be valid.
+ * [AUTH-18] Gives the commands in the node's folder its own token, once the node holds its ports for users.
+ * Until then, they may send their token to another program. Resolves at once if a port is missing.
  */
-function releaseOwnToken(
-  { config, resources }: HttpContext,
-  access: Access,
-  { ports }: HttpApi,
-  onReleased: (token: string) => void,
-): void {
-  if (!ports.lacksUserPort) {
-    onReleased(config.ownToken);
-    return;
-  }
-
-  const token = generateOwnToken();
-  access.replaceOwnToken(token);
+async function releaseOwnToken({ config, resources }: HttpContext, { ports }: HttpApi, onReleased: () => void) {
   let saving: Promise<void> | undefined;
-  void ports.userPortsBound.then(() => {
-    saving = config.saveOwnToken(token);
-    onReleased(token);
+  const released = ports.userPortsBound.then(() => {
+    saving = config.saveOwnToken();
+    onReleased();
+    return saving;
   });
   // The node's next role writes the same file.
   resources.onExit(() => saving);
+  if (!ports.lacksUserPort) await released;
 }
 
 /** [VER-6] Signs once in each epoch, for the last agreed one, so that requests for the status cost no signatures. */

@@ -10,11 +10,13 @@ import { join } from 'node:path';
 import t from 'tap';
 import { requireFreeSpace } from '../../cli/node/backup.ts';
 import { checkAddressFamily, checkFilePermissions } from '../../cli/node/doctor/host.ts';
+import { unwrapOrThrow } from '../../cli/shared/errors.ts';
 import { inspectKeyFile, openKeyFile, writeKeyFile } from '../../cli/shared/key-files.ts';
 import { loadNodeConfigAsOwner } from '../../cli/shared/network.ts';
 import { createLocalNetwork, createSignState, planRemoteReplicas } from '../../cli/shared/network-files.ts';
 import { planOutput, updateFile } from '../../cli/shared/output-files.ts';
 import { native } from '../../crypto/native.ts';
+import { createLocalCredentials, readOwnToken } from '../../daemon/access/local-credentials.ts';
 import { loadGenesis, toListenOptions } from '../../daemon/config.ts';
 import { writeSavedState } from '../../hosting/execution/saved-state.ts';
 import { SecretKey } from '../../keys/keypair.ts';
@@ -173,6 +175,17 @@ t.test("[KEY-3] root follows no link of the node's user", { skip }, async (t) =>
   fs.lchownSync(at('change'), 0, 0);
   await updateFile(at('indirect'), 'changed');
   t.equal(fs.readFileSync(at('private/victim'), 'utf8'), 'changed', "root's own links count");
+});
+
+t.test("[AUTH-18] the commands' token is void until the node holds its ports", async (t) => {
+  const { node } = await newNode(testdir(t));
+  const config = loadNodeConfigAsOwner(node);
+  const { chainId } = unwrapOrThrow(loadGenesis(native, config.genesis)).genesis;
+  fs.mkdirSync(config.dataDir, { recursive: true });
+  const { ownToken, saveOwnToken } = await createLocalCredentials(config, [], chainId, { warn() {} } as never);
+  t.not(readOwnToken(config), ownToken);
+  await saveOwnToken();
+  t.equal(readOwnToken(config), ownToken);
 });
 
 t.test('a hidden link in a backup does not lead root to another file', async (t) => {
