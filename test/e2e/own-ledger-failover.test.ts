@@ -91,6 +91,8 @@ async function prepareNetwork(): Promise<{ token: string; keys: string[] }> {
 
   const api = '--http 10.0.0.2:8000 --tls-cert tls.crt --tls-key tls.key';
   const observerKey = await synodOn('observer', `observe net/genesis.json net/second --init --unencrypted ${api}`);
+  // A node without any token would answer 503, and not refuse the ledgers.
+  await synodOn('observer', 'node token create auditor net/second --role read');
   const created = JSON.parse(await synodOn('member', 'node token create ledger net/north --role submit,read --json'));
   return { token: created.token, keys: [created.clientKey, observerKey.trim()] };
 }
