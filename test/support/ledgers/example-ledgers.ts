@@ -20,7 +20,7 @@ export const languages = ['python', 'go', 'java'] as const;
 export const LEDGERS = {
   python: `${python} python/ledger.py`,
   go: 'go/ledger',
-  java: "java -cp 'java/target/*' Ledger",
+  java: "java --enable-native-access=ALL-UNNAMED -cp 'java/target/*' Ledger",
 } as const;
 
 /** The value of tap's option `skip`. */

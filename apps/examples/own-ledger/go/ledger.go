@@ -33,11 +33,10 @@ func must[T any](value T, err error) T {
 
 // submit sends the same bytes until some node says that they are ordered. It returns their height.
 func submit(nodes nodeList, data []byte) int64 {
-	timeout := int64(5000)
 	body := api.Submission{Encoding: "hex", Transactions: []string{hex.EncodeToString(data)}}
 	var answer api.Submitted
 	nodes.call(&answer, func(node *api.Client) (*http.Response, error) {
-		return node.PostTransactions(context.Background(), &api.PostTransactionsParams{Timeout: &timeout}, body)
+		return node.PostTransactions(context.Background(), &api.PostTransactionsParams{Timeout: new(int64(5000))}, body)
 	})
 	return *answer.Height
 }

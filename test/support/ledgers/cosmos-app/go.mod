@@ -1,6 +1,6 @@
 module cosmos-app
 
-go 1.25.0
+go 1.27.0
 
 require (
 	cosmossdk.io/depinject v1.2.1

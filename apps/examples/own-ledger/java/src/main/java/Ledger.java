@@ -62,7 +62,7 @@ public class Ledger {
     }
     // A refusal uses the id too. Otherwise a replay could pay later.
     sql("INSERT INTO payments VALUES (?, ?, ?)", signer, id, outcome);
-    System.out.println(outcome + " " + payment);
+    IO.println(outcome + " " + payment);
   }
 
   static void run(Nodes nodes, String path) throws Exception {
@@ -87,7 +87,7 @@ public class Ledger {
     if (args.length < 2 || !args[0].equals("send"))
       throw new IllegalArgumentException("usage: Ledger run URL... DATABASE, or Ledger send URL... < PAYMENTS");
     var nodes = new Nodes(List.of(args).subList(1, args.length));
-    for (var lines = new Scanner(System.in); lines.hasNextLine(); )
-      System.out.println("ordered in block " + submit(nodes, lines.nextLine().getBytes(ISO_8859_1)));
+    for (String line; (line = IO.readln()) != null; )
+      IO.println("ordered in block " + submit(nodes, line.getBytes(ISO_8859_1)));
   }
 }

@@ -32,9 +32,7 @@ class Nodes {
       var client = new ApiClient().setBasePath(url).setConnectTimeout(10_000).setReadTimeout(10_000);
       if (token != null && !token.isEmpty()) client.setBearerToken(token);
       if (ca != null && !ca.isEmpty()) client.setSslCaCert(new FileInputStream(ca));
-      var thread = new Thread(new FutureTask<>(() -> sendCalls(url, new TransactionsApi(client))));
-      thread.setDaemon(true);
-      thread.start();
+      Thread.ofPlatform().daemon().start(new FutureTask<>(() -> sendCalls(url, new TransactionsApi(client))));
     }
   }
 
