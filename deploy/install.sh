@@ -34,7 +34,7 @@ cp SHA256SUMS "$draft"
   (cd "$draft" && sha256sum --check --strict --quiet SHA256SUMS >&2); } ||
   fail 'the files differ from SHA256SUMS [install-damaged]' 'Unpack the archive again.'
 chmod -R u+w,go=rX "$draft"
-"$draft/bin/synod" --version || fail 'this release does not run here [install-platform]' 'Build one for this processor and C library.'
+"$draft/bin/synod" --version || fail 'this release does not run here [install-platform]' 'Install the package libatomic1 (Debian) or libatomic, or build a release for this processor and C library.'
 target=/opt/synod-$(sha256sum <"$draft/SHA256SUMS" | cut -c 1-12)
 [ -d "$target" ] || mv "$draft" "$target"
 

@@ -24,7 +24,7 @@ A filter is a file or a folder below test/, such as "keys", or else a part of a 
   --suite long        run the long files instead (npm run test:all)
   --suite wide        run the files of the wide run instead (npm run test:wide also installs what they need)
   --suite release     run the slow rest instead (npm run test:release also installs what they need)
-  --second-node N     the version of Node that these suites get through npx, or "none" (default: 20, or 24 under 20)
+  --second-node N     the version of Node that these suites get through npx, or "none" (default: 20, or 26 under 20)
   --list              print what would run, and end
   --no-checks         leave out style and purity
   --record-durations  write the processor time of each file that passes to test/durations.json (only on Linux)
@@ -427,7 +427,7 @@ function readSettings() {
         checks: { type: 'boolean', default: true },
         suite: { type: 'string' },
         'record-durations': { type: 'boolean', default: false },
-        'second-node': { type: 'string', default: process.version.startsWith('v20.') ? '24' : '20' },
+        'second-node': { type: 'string', default: process.version.startsWith('v20.') ? '26' : '20' },
         jobs: { type: 'string', default: String(Math.min(2, availableParallelism())) },
         skips: { type: 'string' },
         timeout: { type: 'string', default: '900' },

@@ -40,7 +40,7 @@ jobs:
     timeout-minutes: 100
     container:
       # The long tests install Debian's packages, and need root rights for namespaces and control groups.
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v5

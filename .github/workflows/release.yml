@@ -31,7 +31,7 @@ jobs:
       # No cache, because another workflow could have written it.
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
           package-manager-cache: false
       - id: archive
         name: Build the archive

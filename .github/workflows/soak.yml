@@ -22,7 +22,7 @@ jobs:
           fetch-depth: 0
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
           cache: npm
       - name: Soak for 120 minutes
         run: npm run soak -- 120
@@ -32,7 +32,7 @@ jobs:
     timeout-minutes: 120
     container:
       # The drill's hosts need root rights for namespaces and control groups.
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v5
@@ -60,7 +60,7 @@ jobs:
     timeout-minutes: 180
     container:
       # The long tests install Debian's packages, and need root rights for namespaces and control groups.
-      image: node:24-bookworm
+      image: node:26-bookworm
       options: --init --privileged
     steps:
       - uses: actions/checkout@v5

@@ -115,12 +115,16 @@ const childOf = async (pid: number | undefined) => (await run('pgrep', ['-P', `$
 t.test('in a plain Debian root', { skip: whyNoRoot(), timeout: 0 }, async (t) => {
   t.equal(
     steps.map((each) => each[1]).join(' '),
-    'FROM RUN USER ENV VOLUME WORKDIR STOPSIGNAL HEALTHCHECK ENTRYPOINT CMD',
+    'FROM RUN RUN USER ENV VOLUME WORKDIR STOPSIGNAL HEALTHCHECK ENTRYPOINT CMD',
     'this test performs every step of the Dockerfile',
   );
   await run('cp', ['-a', '--reflink=auto', plainDebian(/^debian:(\w+)/.exec(step('FROM'))![1]!), root]);
-  const [, target, script] = /^--mount=type=bind,target=(\S+) (.*)/.exec(step('RUN'))!;
-  const install = () => succeeded(enter('build', release, target!, 'sh', '-c', script!));
+  const [, target, script] = /^--mount=type=bind,target=(\S+) (.*)/.exec(steps[2]![2]!)!;
+  const runInBuild = (line: string) => succeeded(enter('build', release, target!, 'sh', '-c', line));
+  const install = () => runInBuild(script!);
+  if ((await run('ldd', [process.execPath])).stdout.includes('libatomic'))
+    await t.rejects(install(), { code: 2, stderr: /install-platform.*libatomic1/s });
+  await runInBuild(step('RUN'));
   const license = read(release, 'lib/LICENSE');
   fs.writeFileSync(join(release, 'lib/LICENSE'), 'changed');
   await t.rejects(install(), { code: 2, stderr: /install-damaged/ });

@@ -19,7 +19,8 @@ export class Box {
   #commands = 0;
 
   constructor(scratch: string) {
-    const debian = plainDebian('bookworm');
+    // The box has no network, from which the Dockerfile could install this library.
+    const debian = plainDebian('bookworm', ['libatomic1']);
     const programs = join(dirname(debian), `engines-${process.arch}`);
     if (!existsSync(programs)) execFileSync('bash', [engineScript('fetch'), programs, debianMirror()]);
     this.work = join(scratch, 'shared');

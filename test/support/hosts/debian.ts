@@ -25,17 +25,18 @@ export function debianMirror(): string {
   return mirror;
 }
 
-/** Returns the cached root. Copy it before you change it. */
-export function plainDebian(suite: string): string {
+/** Returns the cached root, with these further packages. Copy it before you change it. */
+export function plainDebian(suite: string, packages: readonly string[] = []): string {
   const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), 'synod');
-  const root = join(cache, `debian-${suite}-${process.arch}`);
+  const root = join(cache, ['debian', suite, process.arch, ...packages].join('-'));
   if (existsSync(root)) return root;
   const mirror = debianMirror();
   mkdirSync(cache, { recursive: true });
   const draft = mkdtempSync(`${root}-`);
   try {
     chmodSync(draft, 0o755);
-    const made = spawnSync('unshare', [...privately, 'debootstrap', '--variant=minbase', suite, draft, mirror]);
+    const options = ['--variant=minbase', ...packages.map((name) => `--include=${name}`)];
+    const made = spawnSync('unshare', [...privately, 'debootstrap', ...options, suite, draft, mirror]);
     if (made.status !== 0) throw new Error(`debootstrap failed, or is not installed:\n${made.stdout}${made.stderr}`);
     if (!existsSync(root)) renameSync(draft, root);
   } finally {
