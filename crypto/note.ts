@@ -60,11 +60,7 @@ export interface Checkpoint {
 }
 
 export type CheckpointRefusal =
-  | 'checkpoint-text'
-  | 'checkpoint-origin'
-  | 'checkpoint-size'
-  | 'checkpoint-root'
-  | 'checkpoint-extensions';
+  'checkpoint-text' | 'checkpoint-origin' | 'checkpoint-size' | 'checkpoint-root' | 'checkpoint-extensions';
 
 /** The first 4 bytes of SHA-256(name || 0x0A || 0x01 || key): the key id of an Ed25519 key of 32 bytes. */
 export function noteKeyId(sha256: Sha256, name: string, publicKey: Bytes): Bytes {

@@ -32,12 +32,7 @@ export type Sha256 = (bytes: Bytes) => Bytes;
  * `key-torsion`: on the curve, but outside the prime-order subgroup.
  */
 export type KeyVerdict =
-  | 'ok'
-  | 'key-length'
-  | 'key-not-canonical'
-  | 'key-not-on-curve'
-  | 'key-small-order'
-  | 'key-torsion';
+  'ok' | 'key-length' | 'key-not-canonical' | 'key-not-on-curve' | 'key-small-order' | 'key-torsion';
 
 export interface Crypto {
   /** For logs and benches only; no behaviour may depend on it. */

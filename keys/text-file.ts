@@ -38,7 +38,7 @@ export function readBoundedFile(path: string, bytesMax: number): Buffer {
     if (size > bytesMax) throw tooLargeError(path, bytesMax);
 
     const chunks: Buffer[] = [];
-    for (let total = 0; total <= bytesMax; ) {
+    for (let total = 0; total <= bytesMax;) {
       const chunk = Buffer.allocUnsafe(Math.max(size - total, CHUNK_BYTES));
       const length = readSync(fd, chunk);
       if (length === 0) return chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks);

@@ -60,7 +60,7 @@ export class BodyFile {
 
     let filled = 0;
     for (const value of values)
-      for (let from = 0; from < value.length; ) {
+      for (let from = 0; from < value.length;) {
         const piece = value.subarray(from, from + writeBuffer.length - filled);
         writeBuffer.set(piece, filled);
         from += piece.length;
@@ -82,7 +82,7 @@ export class BodyFile {
   }
 
   async #flushBuffer(bytes: number): Promise<void> {
-    for (let doneBytes = 0; doneBytes < bytes; ) {
+    for (let doneBytes = 0; doneBytes < bytes;) {
       const { bytesWritten } = await this.#handle.write(this.#writeBuffer, doneBytes, bytes - doneBytes, this.#bytes);
       doneBytes += bytesWritten;
       this.#bytes += bytesWritten;

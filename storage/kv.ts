@@ -8,8 +8,7 @@ import type { Bytes } from '../crypto/bytes.ts';
 import type { SegmentFolder } from './segments/folder.ts';
 
 export type KvOp =
-  | { readonly type: 'put'; readonly key: Bytes; readonly value: Bytes }
-  | { readonly type: 'del'; readonly key: Bytes };
+  { readonly type: 'put'; readonly key: Bytes; readonly value: Bytes } | { readonly type: 'del'; readonly key: Bytes };
 
 export interface KvEntry {
   readonly key: Bytes;

@@ -414,7 +414,7 @@ class Log implements LogStore {
     };
 
     try {
-      for (let next = from; next <= to; ) next = await checkBlocks({ ...this.#readerContext(), view }, next, false);
+      for (let next = from; next <= to;) next = await checkBlocks({ ...this.#readerContext(), view }, next, false);
     } catch (error) {
       if (isDamage(error)) this.#options.onDamage?.(error, false);
       throw error;
@@ -437,7 +437,7 @@ class Log implements LogStore {
 
   async *scrub(): AsyncGenerator<void> {
     yield* this.scrubEngine();
-    for (let next: number | null = 1; next !== null; ) next = yield* this.scrubSegment(next);
+    for (let next: number | null = 1; next !== null;) next = yield* this.scrubSegment(next);
   }
 
   async *scrubEngine(): AsyncGenerator<void> {

@@ -312,7 +312,7 @@ async function readEntriesWithinBudget(
   let bytes = 0;
   let windowHeights = windowHeightsMin;
 
-  for (let at: number = query.from; at <= to; ) {
+  for (let at: number = query.from; at <= to;) {
     const end = Math.min(to, at + windowHeights - 1);
     const window = await readEntries(context, at, end);
     for (const entry of window) {

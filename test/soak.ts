@@ -53,7 +53,7 @@ if (given === '--help') {
     seeds += count;
   }
   sim('--search', Math.ceil(((0.5 - sealingShare) * restMs) / 1_000));
-  for (const end = performance.now() + sealingShare * restMs; performance.now() < end; ) {
+  for (const end = performance.now() + sealingShare * restMs; performance.now() < end;) {
     const seed = randomInt(2 ** 32);
     const { score, what, attack } = await search(
       new Random(seedOf(seed)),

@@ -27,7 +27,7 @@ export function quorumTime(node: AppNode): number | null {
  * Runs for ever. A refused tick is tried again, so the promise rejects only if `now` throws.
  */
 export async function keepTime(node: AppNode, now: () => { height: number; dueAt: number }): Promise<never> {
-  for (let ticked = 0; ; ) {
+  for (let ticked = 0; ;) {
     const { height, dueAt } = now();
     const ms = height < ticked ? POLL_MS : dueAt - (quorumTime(node) ?? 0);
     if (ms < 0) ticked = await node.tick().catch(() => pause(1_000, 0));

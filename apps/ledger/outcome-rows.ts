@@ -99,7 +99,7 @@ export class OutcomeRows {
    */
   encodeBatchBelow(end: number): string | undefined {
     const texts: string[] = [];
-    for (let chars = 0; end > this.extent.oldest && texts.length < BATCH.rows; ) {
+    for (let chars = 0; end > this.extent.oldest && texts.length < BATCH.rows;) {
       const row = this.#readRow(end - 1);
       if (row === undefined && chars === 0 && !this.#isExhausted) return undefined;
       if (row === undefined || (chars > 0 && chars + row.text.length > BATCH.chars)) break;
@@ -163,7 +163,7 @@ export class OutcomeRows {
 
   /** Returns the first sound frontier above the highest outcome that is lacking. */
   #frontierAboveGap(head: string): string {
-    for (let above = Math.max(this.extent.oldest - 1, ...this.#damagedOutcomes); ; ) {
+    for (let above = Math.max(this.extent.oldest - 1, ...this.#damagedOutcomes); ;) {
       const row = this.#table.rowAtOrAbove(above + 1);
       if (row === undefined) return head;
       assertUndamaged(row.id > above, 'the table of outcomes');
@@ -191,7 +191,7 @@ export class OutcomeRows {
   /** Returns fewer lines if one is damaged, or after `charsMax`. */
   #readOutcomeLines(start: number, end: number, charsMax = Number.POSITIVE_INFINITY): string[] {
     const collected: string[] = [];
-    for (let chars = 0; start + collected.length < end && chars < charsMax; ) {
+    for (let chars = 0; start + collected.length < end && chars < charsMax;) {
       const next = start + collected.length;
       const row = next < this.extent.oldest ? undefined : this.#readRow(next);
       if (row === undefined) break;

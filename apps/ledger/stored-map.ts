@@ -338,7 +338,7 @@ export class StoredMap {
   #walkRange(range: KeyRange, limit: number, bytesMax: number) {
     this.#relinkKeys();
     const entries = [this.#loadEntryBefore(rangeLowerBound(range))];
-    for (let bytes = 0; ; ) {
+    for (let bytes = 0; ;) {
       const last = entries.at(-1)!;
       const [following, path] = this.#keyAfter(last.key);
       assertUndamaged(last.next !== undefined && equalBytes(last.next, path), 'the chain of keys');

@@ -119,7 +119,7 @@ async function exportLog(options: Options): Promise<void> {
 
 /** Yields the blocks from a height up to the head or a gap. The last one has a certificate (LOG-22). */
 async function* readCertifiedBlocks(reader: LogReader, from: number): AsyncGenerator<StreamedBlock> {
-  for (let next = from; ; ) {
+  for (let next = from; ;) {
     const range = {
       from: asHeight(next),
       to: reader.durableHeight(),

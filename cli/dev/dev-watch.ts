@@ -61,7 +61,7 @@ export async function replayOnEdits(
   // An editor may have removed a file for a moment.
   const readCodeHash = async () => Promise.resolve(module).then(codeHashOf).catch(errorMessageOf);
 
-  for (let codeHash = await readCodeHash(); await pause(POLL_MS, true, { signal }).catch(() => false); ) {
+  for (let codeHash = await readCodeHash(); await pause(POLL_MS, true, { signal }).catch(() => false);) {
     const before = codeHash;
     codeHash = await readCodeHash();
     if (codeHash === before) continue;

@@ -290,7 +290,7 @@ async function* readVerifiedBlocks(
   epochs: EpochChain,
 ): AsyncGenerator<Block> {
   let parent = await readBlockHash(log, from - 1);
-  for (let height = from; height <= to; ) {
+  for (let height = from; height <= to;) {
     const query = { from: asHeight(height), to: asHeight(to), bytesMax: READ_BYTES, toCertificate: true };
     const { blocks } = await log.readDecidedRange(query);
     if (blocks.length === 0) throw unrestorableError(`block ${height} is damaged`);

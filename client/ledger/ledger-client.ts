@@ -276,7 +276,7 @@ export class LedgerClient<L = unknown> {
     range: PrefixRange<Prefix> = {},
     options: ReadOptions = {},
   ) {
-    for (let after: string | undefined | null = range.after; after !== null; ) {
+    for (let after: string | undefined | null = range.after; after !== null;) {
       const page: WithProof<ProvenList<StoredAt<L, `${Prefix}${string}`, NoInfer<Value>>>> = await this.list<
         Value,
         Prefix

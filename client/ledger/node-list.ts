@@ -52,7 +52,7 @@ export class NodeList {
   /** Repeats `tryEachNode` while a node is unavailable. After the timeout, throws the last failure. */
   async retryUntilTimeout<Value>(attempt: Attempt<Value>): Promise<Value> {
     const deadline = performance.now() + this.timeoutMs;
-    for (let last: Error | undefined; ; ) {
+    for (let last: Error | undefined; ;) {
       const result = await this.tryEachNode(attempt, () =>
         Math.min(this.readDeadline.ms, deadline - performance.now()),
       );

@@ -43,8 +43,7 @@ type FateMakers = Map<string, (sent: ParsedTransaction) => Fate>;
 
 /** The height at which the node claims to have ordered a request, and the proved fates; or the node's refusal. */
 type Reply =
-  | { readonly height: number; readonly fates: FateMakers }
-  | { readonly code: string; readonly message: string };
+  { readonly height: number; readonly fates: FateMakers } | { readonly code: string; readonly message: string };
 
 export class SubmissionBatcher {
   readonly #epochs: EpochChain;

@@ -84,7 +84,7 @@ export function decodeEvidenceFile(bytes: Bytes, chainId: Hash): readonly Eviden
     return { refused: 'chain-mismatch', problem: 'the file is of another chain than the genesis document' };
 
   const records: EvidenceRecord[] = [];
-  for (let at = PREFIX_BYTES; at < bytes.length; ) {
+  for (let at = PREFIX_BYTES; at < bytes.length;) {
     const left = bytes.length - at - HEAD_BYTES;
     if (left < 0) return malformed(`it ends in the middle of record ${records.length + 1}`);
 

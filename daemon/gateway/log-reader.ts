@@ -152,7 +152,7 @@ export class LogReader {
 async function runInTimeSlices<Result>(steps: Steps<Result>): Promise<Result> {
   for (;;) {
     await yieldToEventLoop();
-    for (let cost = 0; cost < turnCostMax; ) {
+    for (let cost = 0; cost < turnCostMax;) {
       const step = steps.next();
       if (step.done) return step.value;
       cost += step.value;

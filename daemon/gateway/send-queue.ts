@@ -75,7 +75,7 @@ export class AnswerQueue {
       this.#send(this.#signer.signFrame({ kind: 'admissions', admissions: some }));
     }
 
-    for (let start = 0; start < receipts.length; ) {
+    for (let start = 0; start < receipts.length;) {
       let end = start;
       for (let bytes = 0; end < receipts.length && end - start < RECEIPTS_MAX; end++) {
         bytes += receiptBytesMax(receipts[end]!);

@@ -114,7 +114,7 @@ export class DeliverRoute {
     const holder = exchange.bearer ?? findTokenHolder?.(exchange);
     if (holder) await lags?.maybeLoadHead();
 
-    for (let after = first; !this.#draining; ) {
+    for (let after = first; !this.#draining;) {
       const head = this.#parts.replica.head().height;
       const page = await account.runWhenSolvent(() => this.#getPage(after, limit, exchange));
       if (isProblem(page)) return query.has('from') && after === first ? asStartProblem(page, query) : page;

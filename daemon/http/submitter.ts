@@ -67,13 +67,7 @@ const attemptsMax = 3;
 
 /** Why transactions were not taken, or will never be ordered. */
 export type SubmitRefusal =
-  | 'busy'
-  | 'draining'
-  | NoRoom
-  | AccessProblem
-  | 'control-refused'
-  | 'not-ordered'
-  | 'app-refused';
+  'busy' | 'draining' | NoRoom | AccessProblem | 'control-refused' | 'not-ordered' | 'app-refused';
 
 /** The bundle that carries the transactions of a request. */
 export interface CarryingBundle {

@@ -66,14 +66,7 @@ export interface BundleFacts {
 }
 
 export type BundleStage =
-  | 'unknown'
-  | 'refused'
-  | 'expired'
-  | 'pooled'
-  | 'proposed'
-  | 'prepared'
-  | 'committed'
-  | 'decided';
+  'unknown' | 'refused' | 'expired' | 'pooled' | 'proposed' | 'prepared' | 'committed' | 'decided';
 
 export function describeHeight(facts: HeightFacts, formatter: Formatter): string {
   const { explanation, decided, head, lowest, gaps = [], trusted } = facts;

@@ -33,7 +33,7 @@ export function* withStepTiming<T>(
   stopwatch: () => () => number,
   onStepMs: (ms: number) => void,
 ): ReadSteps<T> {
-  for (let read: unknown; ; ) {
+  for (let read: unknown; ;) {
     const elapsed = stopwatch();
     const next = reading.next(read);
     onStepMs(elapsed());

@@ -159,7 +159,7 @@ export class Backfill {
   async #fetchGapsFrom(turn: SourceTurn, epochs: EpochChain): Promise<Denial | null> {
     const { log } = this.#parts;
     let denial: Denial = 'pruned';
-    for (let from = 1, isChasing = false; this.#shouldFetch && !turn.isTurnOver(); ) {
+    for (let from = 1, isChasing = false; this.#shouldFetch && !turn.isTurnOver();) {
       const gap = log.gaps.find(({ from: first, to }) => (log.gaps.length < SPLIT_GAPS_MAX ? to : first) >= from);
       if (gap === undefined) return denial;
       from = Math.max(from, gap.from);

@@ -87,7 +87,7 @@ export class NetworkWatch {
     const { timeoutMs } = this.#parts;
     const areAllPollersSettled = () => [...this.pollers.values()].every(({ isSettled }) => isSettled);
     getOverview();
-    for (const end = performance.now() + 2 * timeoutMs; !areAllPollersSettled() && performance.now() < end; )
+    for (const end = performance.now() + 2 * timeoutMs; !areAllPollersSettled() && performance.now() < end;)
       await sleep(20);
 
     for (const end = performance.now() + DISPUTE_MS + 3 * POLL_MS; ; await sleep(POLL_MS / 2)) {

@@ -234,10 +234,7 @@ export class StateAgreement {
   async #findAndRecordDivergence({ height, isCertified }: ComparisonRound): Promise<void> {
     const known = this.difference;
     let high = known?.height ?? height;
-    for (
-      let low = known?.height ?? Math.max(this.#agreedHeight + 1, this.#parts.executor.states.lowest);
-      low < high;
-    ) {
+    for (let low = known?.height ?? Math.max(this.#agreedHeight + 1, this.#parts.executor.states.lowest); low < high;) {
       const middle = Math.floor((low + high) / 2);
       if ((await this.#compareHashesAt(middle))?.differs) high = middle;
       else low = middle + 1;

@@ -54,9 +54,7 @@ export type Return =
 export type Submitted = { readonly count: number } & ({ readonly height: number } | { readonly refused: string });
 /** The answer to `submit` and a reading of the quorum's clock are no calls, and wait for none. */
 export type ToApp =
-  | Call
-  | { readonly submitted: Submitted }
-  | { readonly quorumTime: number | null; readonly notReady: string | null };
+  Call | { readonly submitted: Submitted } | { readonly quorumTime: number | null; readonly notReady: string | null };
 
 /** Returns one buffer with each transaction after its length. Serializing many small buffers is much slower. */
 export function packTransactions(transactions: readonly Bytes[]): Bytes {

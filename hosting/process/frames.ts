@@ -70,7 +70,7 @@ export function readFrames(stream: Duplex, jsonMax: number, onMessage: (message:
   stream.on('data', (chunk: Buffer) => {
     const began = performance.now();
     try {
-      for (let at = 0; at < chunk.length && !stream.destroyed; ) {
+      for (let at = 0; at < chunk.length && !stream.destroyed;) {
         const copied = chunk.copy(target, filled, at);
         at += copied;
         filled = (filled + copied) % target.length;

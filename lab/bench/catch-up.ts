@@ -94,7 +94,7 @@ export async function catchUp(cluster: BenchCluster, height: number) {
   let peakResidentBytes = 0;
   let cpuSeconds = 0;
   const deadline = performance.now() + patienceMs;
-  for (let asked = 0; ; ) {
+  for (let asked = 0; ;) {
     await pause(sampleMs);
     const usage = cluster.usage().get(fifth);
     if (usage === undefined) throw new Error('bench: the observer ended');

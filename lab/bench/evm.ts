@@ -146,7 +146,7 @@ class LoneSender {
   async probe(url: string, seconds: number) {
     const times: number[] = [];
     const blocks: number[] = [];
-    for (const end = performance.now() + 1_000 * seconds; performance.now() < end; ) {
+    for (const end = performance.now() + 1_000 * seconds; performance.now() < end;) {
       await pause(1_000 * Math.random());
       const raw = this.account.sign({ nonce: this.#nonce++ });
       const head = Number(await callRpc(url, 'eth_blockNumber'));

@@ -30,11 +30,7 @@ export interface FlightFile {
 }
 
 export type ReplayProblemCode =
-  | RecordingProblem['refused']
-  | 'replay-differs'
-  | 'recording-foreign'
-  | 'recording-repeated'
-  | 'recording-limit';
+  RecordingProblem['refused'] | 'replay-differs' | 'recording-foreign' | 'recording-repeated' | 'recording-limit';
 
 /** Says why a file cannot be replayed any further. */
 export class Unplayable extends Error {

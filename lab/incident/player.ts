@@ -183,7 +183,7 @@ export class Player {
       this.#running.set(origin.head.member, running);
     }
     const { cursor, frames } = running;
-    for (const began = cursor.done; cursor.done < step; ) {
+    for (const began = cursor.done; cursor.done < step;) {
       if (!(await pace((cursor.done - began) / (step - began)))) return null;
       // A core that throws is left inconsistent, so its last frame shows the state before.
       const before =

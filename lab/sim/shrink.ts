@@ -33,9 +33,9 @@ export async function shrink(
   let faults: readonly number[] = options.only ?? Array.from({ length: of }, (_, number) => number);
   let last = failure;
   let runs = 0;
-  for (let size = Math.ceil(faults.length / 2); size >= 1 && faults.length > 0; ) {
+  for (let size = Math.ceil(faults.length / 2); size >= 1 && faults.length > 0;) {
     let hasShrunk = false;
-    for (let from = 0; from < faults.length && runs < runsMax; ) {
+    for (let from = 0; from < faults.length && runs < runsMax;) {
       const fewer = [...faults.slice(0, from), ...faults.slice(from + size)];
       const { failure: found } = await run({ ...options, only: fewer });
       runs += 1;

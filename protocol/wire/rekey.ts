@@ -47,12 +47,7 @@ export function rekeyTranscript(sha256: Crypto['sha256'], direction: RekeyDirect
 }
 
 export type RekeyCode =
-  | WireRefusal['refused']
-  | 'rekey-kind'
-  | 'rekey-key'
-  | 'rekey-epoch'
-  | 'rekey-transcript'
-  | 'rekey-signature';
+  WireRefusal['refused'] | 'rekey-kind' | 'rekey-key' | 'rekey-epoch' | 'rekey-transcript' | 'rekey-signature';
 
 /** One end as the other one knows it. */
 export interface SessionEnd {

@@ -120,7 +120,7 @@ export function* parseLogUnits(file: Buffer): Generator<Unit> {
 }
 
 function* parseFragments(page: Buffer): Generator<Unit> {
-  for (let at = 0; at + TYPE_AT < page.length; ) {
+  for (let at = 0; at + TYPE_AT < page.length;) {
     const stored = page.readUInt32LE(at);
     const length = page.readUInt16LE(at + 4);
     const fragmentOfLength = (bytes: number) => page.subarray(at + TYPE_AT, at + TYPE_AT + 1 + bytes);
@@ -192,7 +192,7 @@ export function* parseTableUnits(file: Buffer): Generator<Unit> {
   for (const { value } of parseTableEntries(index.bytes, footer?.hasIndexLengths))
     yield readReferencedUnit(new VarintReader(value));
 
-  for (let at = 0; index === lostUnit; ) {
+  for (let at = 0; index === lostUnit;) {
     const entries = [...parseTableEntries(file.subarray(at))];
     const bytes = (entries.at(-1)?.end ?? 0) + 4 * Math.ceil(entries.length / RESTART_INTERVAL) + 4;
     const unit = unitAt(at, bytes);
@@ -205,7 +205,7 @@ export function* parseTableUnits(file: Buffer): Generator<Unit> {
 /** Each key shares a prefix with the key before it. Without lengths, each value is two numbers. */
 function* parseTableEntries(bytes: Buffer, hasLengths = true) {
   const reader = new VarintReader(bytes);
-  for (let key: Bytes = lostUnit.bytes; ; ) {
+  for (let key: Bytes = lostUnit.bytes; ;) {
     const shared = reader.readVarint();
     const own = reader.readVarint();
     // The list of offsets begins with zeros.

@@ -152,7 +152,7 @@ async function readCertifiedRun(
 /** Offers the log the blocks from `from` to `to` that the salvage has. The log takes those that it can prove. */
 async function fillGap(log: LogStore, salvage: Salvage, from: number, to: number): Promise<void> {
   const run: FilledBlock[] = [];
-  for (let height = from, bytes = 0; height <= to; ) {
+  for (let height = from, bytes = 0; height <= to;) {
     const certifiedRun = await readCertifiedRun(log, salvage, height);
     run.push(...certifiedRun);
     height += Math.max(1, certifiedRun.length);

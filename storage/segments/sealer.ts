@@ -366,7 +366,7 @@ export class Sealer {
   async #findSegmentEnd(run: HeightRange): Promise<number | null> {
     const { read, segmentBytes } = this.#host;
     let total = 0;
-    for (let from = run.from; from <= run.to; ) {
+    for (let from = run.from; from <= run.to;) {
       const query = { from: asHeight(from), to: asHeight(run.to), bytesMax: 256 << 10, headersOnly: true };
       const { blocks } = await read((reader) => readDecidedRange(reader, query));
       if (blocks.length === 0) break;
@@ -465,7 +465,7 @@ export class Sealer {
     await awaitReads();
 
     for (const range of ranges)
-      for (let { from } = range; from <= range.to; ) {
+      for (let { from } = range; from <= range.to;) {
         const limit = Math.min(range.to + 1, from + DELETED_BLOCKS_MAX);
         const blocks = await read(({ kv }) => findBlockKeys(kv, from, limit));
         const heights = { from, to: blocks.to - 1 };

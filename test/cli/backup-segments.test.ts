@@ -82,7 +82,7 @@ async function forgeBackup(change: (head: RecordHead) => RecordHead): Promise<st
 
   const builder = new TrailerBuilder();
   const parts: Uint8Array[] = [];
-  for (let rest = readFileSync(pathIn(backup, file)); builder.blocks <= file.to - file.from; ) {
+  for (let rest = readFileSync(pathIn(backup, file)); builder.blocks <= file.to - file.from;) {
     const { headBytes, bodyBytes } = decodeLengths(rest)!;
     const head = change(decodeHead(rest.subarray(0, headBytes))!);
     builder.addRecord(encodeHead(head), head);

@@ -68,7 +68,7 @@ class Careless extends Ledger<number> {
 
   /** Returns the outcomes that are lacking after a whole pass. */
   async scrub() {
-    for (let cursor: string | null = ''; cursor !== null; ) cursor = await this.healing.scrub(cursor);
+    for (let cursor: string | null = ''; cursor !== null;) cursor = await this.healing.scrub(cursor);
     return this.healing.fill(NONE, 0);
   }
 }

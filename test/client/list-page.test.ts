@@ -113,7 +113,7 @@ t.test('[MAP-8] [MAP-9] the pages of any range are its entries, through writes, 
     for (const range of [anyRange(), anyRange(), anyRange()]) {
       const expected = keysIn(keys, range).map((key) => [key, Number(map.get(key))]);
       const found = [];
-      for (let after: string | null | undefined = range.after; after !== null; ) {
+      for (let after: string | null | undefined = range.after; after !== null;) {
         const page: ListPage = chain.page({ ...range, after })!;
         assert.deepEqual(page.entries, expected.slice(found.length, found.length + range.limit!));
         found.push(...page.entries);

@@ -110,7 +110,7 @@ t.test('a network through two epochs', async (t) => {
       t.ok(verify(null, Buffer.from(text), key, signed.subarray(4)));
     }
     const leaves: Buffer[] = [];
-    for (let rest = (await ask(`/v1/log/tile/entries/000.p/${size}`)).bytes; rest.length > 0; ) {
+    for (let rest = (await ask(`/v1/log/tile/entries/000.p/${size}`)).bytes; rest.length > 0;) {
       const end = 2 + rest.readUInt16BE();
       leaves.push(sha256('\0', rest.subarray(2, end)));
       rest = rest.subarray(end);

@@ -60,7 +60,10 @@ t.test('the generated clients read every JSON answer', { skip, timeout: 0 }, asy
   t.equal(run.code, 0, 'every route has answered', { output: run.stdout });
   cpSync(projectPath('test/support/ledgers/generated'), join(cwd, 'go/read'), { recursive: true });
   const answers = `${readFileSync(file)}getReadPoint 200 {"height":"planted"}\n`;
-  for (const command of ['go -C go run ./read', "java -cp 'java/target/*' go/read/ReadAnswers.java"]) {
+  for (const command of [
+    'go -C go run ./read',
+    "java --enable-native-access=ALL-UNNAMED -cp 'java/target/*' go/read/ReadAnswers.java",
+  ]) {
     const failures = await outputOf(command, answers);
     t.strictSame(failures.match(/^\w+ \d+/gm), ['getReadPoint 200'], command, { failures });
   }

@@ -26,7 +26,7 @@ const schemaIn = (path: string) => JSON.parse(read(path), (key, value) => (isPro
 function answerAbci(socket: Socket): void {
   const hash = createHash('sha256');
   socket.unref().on('data', (chunk) => {
-    for (const reader = new BinaryReader(chunk); reader.pos < reader.len; ) {
+    for (const reader = new BinaryReader(chunk); reader.pos < reader.len;) {
       const bytes = reader.bytes();
       const request = Request.decode(bytes);
       const [method, { txs = [] }] = Object.entries(request).find(([, value]) => value !== undefined)!;

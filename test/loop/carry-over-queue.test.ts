@@ -18,7 +18,7 @@ const clientOf = (name: string) => new SimClient(genesis, name, 1, keyPair(name)
 const slow: typeof native = {
   ...native,
   verify: (...of) => {
-    for (const began = performance.now(); performance.now() - began <= LOOP_LIMITS.turnMsMax; );
+    for (const began = performance.now(); performance.now() - began <= LOOP_LIMITS.turnMsMax;);
     return native.verify(...of);
   },
 };

@@ -81,7 +81,7 @@ for (const { name, patch, field, finding } of casesOf(BUGS, BUGS.slice(0, 3)))
     );
 
     const search = new AttackSearch(SEED);
-    for (let played = 0; played < TASKS_MAX; ) {
+    for (let played = 0; played < TASKS_MAX;) {
       const task = search.nextTask();
       if (!(field in task) || !isSmall(task)) continue;
       played += 1;

@@ -111,7 +111,7 @@ t.test('a crash at any step leaves the old content or the new one', async (t) =>
     ['aside', 'old old old', setContentAside, ''],
   ] as const) {
     const seen: string[] = [];
-    for (let crashed = true; crashed; ) {
+    for (let crashed = true; crashed;) {
       const folder = join(dir, `${name}-${seen.length}`);
       if (before !== '') await fillWith('old')(folder);
       crashed = await crashes(seen.length, () => work(folder));

@@ -117,7 +117,7 @@ export class ResultStore {
 
     const conditions: string[] = [];
     const values: (string | number)[] = [];
-    for (let rest = query; rest !== '' || conditions.length === 0; ) {
+    for (let rest = query; rest !== '' || conditions.length === 0;) {
       const [whole, name, value = '', comparison, height] = CONDITION.exec(rest) ?? [];
       if (whole === undefined || conditions.length === CONDITIONS_MAX)
         throw new Error(

@@ -123,7 +123,7 @@ export class Backlog {
     const done = encodeDoneMessage(this.head);
     const news: RecoveredTransaction[] = [];
 
-    for (let at = 0; at < messages.length; ) {
+    for (let at = 0; at < messages.length;) {
       const key = keys[at]!;
       const queue = members.includes(key) ? key : OTHERS;
       // A slice has only so many messages that the queue stays within its bound even if all of them are wasted.

@@ -228,7 +228,7 @@ export class Ipc {
   }
 
   #onData(chunk: Buffer): void {
-    for (let at = 0; at < chunk.length; ) {
+    for (let at = 0; at < chunk.length;) {
       const end = chunk.indexOf('\n', at) + 1 || chunk.length;
       this.#lineBytes += end - at;
       if (this.#lineBytes <= ANSWER_BYTES_MAX) this.#line.push(chunk.subarray(at, end));

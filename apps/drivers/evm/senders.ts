@@ -42,7 +42,7 @@ export function createSenderLookup(geth: Geth): Senders {
       if (signerCache.size > KNOWN_MAX) signerCache.clear();
       const signers = new Map(signatures.map((signature) => [signature, signerCache.get(signature)]));
 
-      for (const unknown = [...signers.keys()].filter((each) => !signers.get(each)); unknown.length > 0; ) {
+      for (const unknown = [...signers.keys()].filter((each) => !signers.get(each)); unknown.length > 0;) {
         const part = unknown.splice(0, SIGNATURES_MAX);
         const call = { to: NO_CONTRACT, input: `0x${part.join('')}` };
         const words = await geth<string>('eth_call', call, 'latest', { [NO_CONTRACT]: { code: RECOVER_ALL } });

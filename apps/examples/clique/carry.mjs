@@ -26,7 +26,7 @@ async function call(url, method, ...params) {
 async function* accountsAt(url) {
   const block = await call(url, 'eth_blockNumber');
   console.log(`the old chain ends at block ${Number(block)}`);
-  for (let start = ''; start !== undefined; ) {
+  for (let start = ''; start !== undefined;) {
     const from = `0x${Buffer.from(start, 'base64').toString('hex')}`;
     const { accounts, next } = await call(url, 'debug_accountRange', block, from, PAGE, false, false, true);
     for (const account of Object.values(accounts)) {

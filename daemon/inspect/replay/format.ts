@@ -184,7 +184,7 @@ export function readSegment(bytes: Bytes): Segment | SegmentRefusal {
   const start = readSegmentStart(bytes);
   if ('refused' in start) return start;
   const steps: StepRecord[] = [];
-  for (let at = start.next; ; ) {
+  for (let at = start.next; ;) {
     const entry = readEntryAt(bytes, at, steps.length);
     if ('stop' in entry) return { head: start.head, keyframe: start.keyframe, steps, ...entry };
     steps.push(entry.step);

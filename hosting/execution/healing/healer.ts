@@ -74,7 +74,7 @@ export class AppHealer {
 
   async #healUntilStopped(): Promise<void> {
     const { executor, signal, logger } = this.#parts;
-    for (let failures = 0; await pause(backoffMsAfter(failures), true, { signal }).catch(() => false); ) {
+    for (let failures = 0; await pause(backoffMsAfter(failures), true, { signal }).catch(() => false);) {
       if (executor.process === null || executor.trouble !== null) continue;
       try {
         await this.#runHealingRound(executor.process);
@@ -95,7 +95,7 @@ export class AppHealer {
     const mayBeHealed = damage.has('state') || (damage.has('outcomes') && !lack?.isDamaged);
     if (mayBeHealed) {
       this.#mayHaveDamagedCopy = true;
-      for (const pass = this.scrub(); !(await awaitThenCoolDown(pass.next())).done; );
+      for (const pass = this.scrub(); !(await awaitThenCoolDown(pass.next())).done;);
       lack = await checkMissingOutcomes(damage, app);
       if (executor.process !== app) return;
       await Promise.all([damage.recordHealed('state'), lack?.isDamaged || damage.recordHealed('outcomes')]);

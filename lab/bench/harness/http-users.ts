@@ -215,7 +215,7 @@ async function startReader({ token, ...api }: UserApi, arrivals: Arrivals): Prom
   };
 
   const readFrom = async (position: string): Promise<never> => {
-    for (let after = position; ; ) after = await readPage(`after=${after}`);
+    for (let after = position; ;) after = await readPage(`after=${after}`);
   };
   void readFrom(await readPage('from=newest&timeout=0'));
 }

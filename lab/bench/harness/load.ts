@@ -153,7 +153,7 @@ class PhaseRun {
 
   async #openLoop(perSecond: number): Promise<void> {
     const started = performance.now();
-    for (let i = 0; !this.#over; ) {
+    for (let i = 0; !this.#over;) {
       const now = performance.now();
       for (let due = started + (1000 * i) / perSecond; due <= now; due = started + (1000 * ++i) / perSecond) {
         if (this.#outstanding >= outstandingMax) this.#fail('bench-too-many-outstanding');

@@ -39,7 +39,7 @@ export async function follow(task: SubscribersTask, signal: AbortSignal, onLive:
   const subscribe = async (_: unknown, index: number) => {
     await pause(index);
     // A number beyond the log gives the log's size.
-    for (let next = 1e14, seen = '', heartbeatAt = 0; !signal.aborted; ) {
+    for (let next = 1e14, seen = '', heartbeatAt = 0; !signal.aborted;) {
       const isHeartbeat = performance.now() > heartbeatAt;
       if (isHeartbeat) heartbeatAt = performance.now() + 0.9 * HOLD_MS;
       const wanted = isHeartbeat ? `challenge=${randomBytes(32).toString('hex')}` : 'consistency=stale';

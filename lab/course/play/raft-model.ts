@@ -82,7 +82,7 @@ export class RaftModel extends Model<Message> {
     if (!this.#timersRun) for (const server of this.#servers) this.#resetTimer(server);
     this.#timersRun = true;
     const highestTerm = () => Math.max(...this.#servers.map(({ term }) => term));
-    for (const before = highestTerm(); this.#timersRun && highestTerm() === before; ) this.tick();
+    for (const before = highestTerm(); this.#timersRun && highestTerm() === before;) this.tick();
   }
 
   /** Begins an election at this server (section 5.2). */

@@ -63,7 +63,7 @@ export async function runSearch(seconds: number, { seed, jobs, json }: SimOption
   const hasTime = () => performance.now() - began < 1_000 * seconds;
   function* attacks() {
     // Even the shortest search plays one attack.
-    for (let hasAttacked = false; !hasAttacked || hasTime(); ) {
+    for (let hasAttacked = false; !hasAttacked || hasTime();) {
       const task = search.nextTask();
       hasAttacked ||= 'lies' in task;
       yield task;

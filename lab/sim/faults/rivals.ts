@@ -71,7 +71,7 @@ export class Rivals {
 
   #pathTo(hash: Block['hash']): Extension[] | null {
     const path: Block[] = [];
-    for (let at = toHex(hash); at !== toHex(this.#chainState.head.hash); ) {
+    for (let at = toHex(hash); at !== toHex(this.#chainState.head.hash);) {
       const block = this.#blocks.get(at);
       if (block === undefined || block.header.height <= this.#chainState.height) return null;
       path.unshift(block);

@@ -103,7 +103,7 @@ export class Uplink {
     // A connection that is set again moves to the end, where this loop meets it again.
     for (const [flow, parcels] of this.#flows) {
       if (this.#freeAt >= now + this.bottleneckMs) break;
-      for (let quantum = Math.max(SEGMENT_BYTES, this.bytesPerMs); quantum > 0 && parcels.length > 0; ) {
+      for (let quantum = Math.max(SEGMENT_BYTES, this.bytesPerMs); quantum > 0 && parcels.length > 0;) {
         const parcel = parcels[0]!;
         const bytes = Math.min(quantum, parcel.bytes);
         quantum -= bytes;

@@ -1184,7 +1184,7 @@ t.test("[STALL-1] the core of a backup learns that its last step went into the p
     const time = new Time(t);
     const start = time.now;
     core.answer = () => {
-      for (const until = performance.now() + 5; performance.now() < until; );
+      for (const until = performance.now() + 5; performance.now() < until;);
       return { wakeAt: asMillis(start + 100) };
     };
     const replica = stage.replica(t, core, time.clock);

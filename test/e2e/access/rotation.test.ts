@@ -69,7 +69,7 @@ t.test('[AUTH-21] a token is rotated twice under load, and no request fails', as
       .map(({ data, submitter }) => `${Buffer.from(data, 'base64')} ${submitter}`)
       .filter((line) => line.startsWith('payment-'));
   const keepReading = async (node: string) => {
-    for (let after = 'start'; failures.length === 0 && (isRunning || paymentsAt(node).length < sent.length); ) {
+    for (let after = 'start'; failures.length === 0 && (isRunning || paymentsAt(node).length < sent.length);) {
       const { status, body } = await call(node, token, `/v1/deliver?after=${after}&timeout=1000`);
       if (status !== 200) return void failures.push({ node, status, body });
       delivered.get(node)!.push(...body.transactions);

@@ -25,8 +25,7 @@ const notification = '{"jsonrpc":"2.0","method":"eth_chainId"}';
 const chainId = call('eth_chainId');
 
 type Asked =
-  | string
-  | { readonly body?: string; readonly method?: string; readonly headers?: object; readonly ws?: string };
+  string | { readonly body?: string; readonly method?: string; readonly headers?: object; readonly ws?: string };
 
 async function ask(url: string, asked: Asked): Promise<string> {
   const { body = chainId, method = 'POST', headers, ws } = typeof asked === 'string' ? { body: asked } : asked;

@@ -108,11 +108,7 @@ async function settled(promise: Promise<void>): Promise<GuardRefusal | null> {
 }
 
 type VoteCode =
-  | 'none'
-  | 'guard-conflict'
-  | 'guard-height-passed'
-  | 'guard-not-leading'
-  | `guard-view-${'burned' | 'passed'}`;
+  'none' | 'guard-conflict' | 'guard-height-passed' | 'guard-not-leading' | `guard-view-${'burned' | 'passed'}`;
 
 function same(what: string, got: unknown, expected: unknown): void {
   if (got !== expected) throw new Error(`${what}: ${got}, not ${expected}`);

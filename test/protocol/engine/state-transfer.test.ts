@@ -530,7 +530,7 @@ function boastedTo() {
   const ahead = { height: asHeight(8), stable: asHeight(8), lowest: asHeight(9) };
   /** Waits, and answers each request for a checkpoint. Returns the requests for chunks. */
   const offer = (ms: number, alive = [0]): Fetch[] => {
-    for (const end = solo.now + ms; solo.now < end; )
+    for (const end = solo.now + ms; solo.now < end;)
       for (const { to } of sentKinds(solo.wait(50, { alive, ahead }), 'fetch-checkpoint')) {
         const fetches = fetchesOf(solo.hear(Number(to), snapshot.proof()));
         if (fetches.length > 0) return fetches;
@@ -539,7 +539,7 @@ function boastedTo() {
   };
   /** Answers all requests for chunks. True if the state was installed. */
   const serve = (first: readonly Fetch[]): boolean => {
-    for (let fetches = first; fetches.length > 0; )
+    for (let fetches = first; fetches.length > 0;)
       fetches = fetchesOf(solo.all(...fetches.map(({ to, chunk }) => heard(to, snapshot.answer(chunk)))));
     return solo.core.explain().height === 8;
   };
@@ -574,7 +574,7 @@ t.test(
     const solo = new Solo({ n: 19, self: 18, parameters: small }).connect();
     const status = (lowest: number) => solo.status({ height: asHeight(8), lowest: asHeight(lowest) });
     let isAsked = false;
-    for (const end = solo.now + 40 * T; solo.now < end && !isAsked; ) {
+    for (const end = solo.now + 40 * T; solo.now < end && !isAsked;) {
       const liars = [1, 2, 3, 4, 5, 6].map((id) => heard(id, status(1)));
       const outs = [solo.all(heard(0, status(9)), ...liars), solo.wait(T / 2, { alive: [] })];
       isAsked = outs.some((out) => sentKinds(out, 'fetch-checkpoint').length > 0);

@@ -111,7 +111,7 @@ export class Operator {
   }
 
   async #follow(first: readonly Step[]): Promise<void> {
-    for (let plan = first; plan.length > 0; ) {
+    for (let plan = first; plan.length > 0;) {
       const [step, ...rest] = plan as [Step, ...Step[]];
       if ('own' in step) {
         const advice = step.own === 'watch' ? await this.#watch(step.node) : [];

@@ -95,12 +95,7 @@ export const placeholders: Table<(site: Site, node: string) => string | Promise<
 
 /** A deed that is a string is a step of the operator itself. */
 export type Deed =
-  | 'start'
-  | 'backup'
-  | 'watch'
-  | 'again'
-  | 'force'
-  | ((reading: Reading, found: RegExpExecArray) => unknown);
+  'start' | 'backup' | 'watch' | 'again' | 'force' | ((reading: Reading, found: RegExpExecArray) => unknown);
 
 export const deeds: Table<Deed> = [
   [/stop the node/i, ({ site, node }) => site.stop(node)],

@@ -53,7 +53,7 @@ export class Flood {
   async #pour(replica: KnownReplica, name: string): Promise<void> {
     const { genesis } = this.#network;
     const tiny = Array.from({ length: genesis.initial.parameters.bundleTransactionsMax }, (_, i) => Uint8Array.of(i));
-    for (let session = 1; !this.#stopping; ) {
+    for (let session = 1; !this.#stopping;) {
       const { key } = new SimClient(genesis, name);
       const ws = await this.#open(replica, key);
       while (ws.readyState === WebSocket.OPEN && !this.#stopping) {

@@ -148,7 +148,7 @@ export class CrashSolo {
   /** Lets time pass. The core wakes when it has asked to, and gets these inputs each time. */
   wait(ms: number, ...inputs: Step[]): string[] {
     const lines: string[] = [];
-    for (const end = this.now + ms; this.now < end; ) {
+    for (const end = this.now + ms; this.now < end;) {
       this.now = Math.min(end, this.#wakeAt);
       lines.push(...this.take(...inputs));
     }

@@ -187,7 +187,7 @@ export class PaxosSolo {
   /** Wakes the core exactly when it asks for that. */
   *#ticks(ms: number): Generator<string> {
     const end = this.now + ms;
-    for (let spins = 0; this.now < end; ) {
+    for (let spins = 0; this.now < end;) {
       spins = this.#wakeAt > this.now ? 0 : spins + 1;
       if (spins > 2) throw new Error('the core never sleeps');
       this.now = Math.max(this.now, Math.min(end, this.#wakeAt));

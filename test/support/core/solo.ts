@@ -123,7 +123,7 @@ export class Solo {
   /** Steps until nothing follows any more, as a machine with instant disks would. */
   all(...inputs: Step[]): Out {
     let all: Out | undefined;
-    for (let next: Step[] = inputs; all === undefined || next.length > 0; ) {
+    for (let next: Step[] = inputs; all === undefined || next.length > 0;) {
       const out = this.step(...next);
       next = out.pledges.map(({ pledge }): Step => ({ type: 'own', signed: said(this.self, pledge) }));
       next.push(...this.#answers(out));

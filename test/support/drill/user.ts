@@ -59,7 +59,7 @@ export class User {
   open(): void {
     const steps = [this.#order, this.#readCount, this.#order, this.#readNewest, this.#orderNothing];
     const work = async () => {
-      for (let turn = 0; this.#isOpen; ) {
+      for (let turn = 0; this.#isOpen;) {
         const isServed = await this.#attempt(steps[turn % steps.length]!);
         if (isServed) turn += 1;
         if (!isServed || this.heights.length >= this.#wanted) await sleep(PAUSE_MS * (1 - Math.random() / 4));

@@ -46,7 +46,7 @@ createServer((connection) => {
   let rest = Buffer.alloc(0);
   connection.on('error', () => undefined);
   connection.on('data', (chunk: Buffer) => {
-    for (rest = Buffer.concat([rest, chunk]); rest.some((byte) => byte < 0x80); ) {
+    for (rest = Buffer.concat([rest, chunk]); rest.some((byte) => byte < 0x80);) {
       const reader = new BinaryReader(rest);
       const end = reader.uint32() + reader.pos;
       if (rest.length < end) return;

@@ -14,7 +14,7 @@ export async function pageAt(url: string, after: string, query = 'timeout=0'): P
 /** Returns all transactions that the node delivers now. */
 export async function readAll(url: string, query = 'limit=4096') {
   const all = [];
-  for (let after = 'start'; ; ) {
+  for (let after = 'start'; ;) {
     const { transactions, next } = await pageAt(url, after, `timeout=0&${query}`);
     if (next === after) return all;
     all.push(...transactions);
