@@ -56,10 +56,13 @@ t.test('[DMG-17] small files', options, async (t) => {
   await net.writeFiles('raft', false, []);
   const folder = net.path(patient);
 
-  await t.test('[AUTH-15] a token without a readable record is not called revoked everywhere', async (t) => {
+  await t.test('[AUTH-15] the revocation of an unreadable record says where it holds', async (t) => {
     await net.ok('node', 'token', 'create', 'alice', folder, '--role', 'read');
     harms.unreadable(net.path(patient, 'data/tokens/alice'), 0);
-    t.match(await net.synod('node', 'token', 'revoke', 'alice', folder), { code: 0, stderr: /could bring it back/ });
+    t.match(await net.synod('node', 'token', 'revoke', 'alice', folder), {
+      code: 0,
+      stderr: /ends every earlier token of that name, at each node that imports it/,
+    });
   });
 
   await t.test('[DMG-13] no backup is written with zeros for the epoch proofs', async (t) => {
