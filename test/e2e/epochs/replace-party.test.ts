@@ -127,7 +127,7 @@ async function replaceFirm(t: Test, protocol: Protocol): Promise<void> {
 
   step(t, 'east admits its ledger, and its vote counts');
   await grant('east', eastLedger.clientKey);
-  t.match(await say(`node party list net/north`), new RegExp(`${net.issuerOf('east')}.*east`));
+  t.match(await say(`node party list ${AT_NORTH}`), new RegExp(`${net.issuerOf('east')}.*east`));
   await net.stop('south');
   await northLoad.goesOn();
   if (protocol !== 'cheap-paxos') {

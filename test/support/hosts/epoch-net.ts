@@ -134,10 +134,16 @@ export class EpochNet {
 
   api = (name: string): string => `http://${this.config(name).http.host}:${this.config(name).http.port}`;
 
+  /** Returns the headers with which the test asks a node for its status. */
+  protected headersFor(_name: string): Record<string, string> {
+    return {};
+  }
+
   /** Null: no answer. */
   status = async (name: string): Promise<z.infer<typeof statusSchema> | null> => {
     try {
-      const response = await fetch(`${this.api(name)}/v1/status`, { signal: AbortSignal.timeout(2_000) });
+      const options = { headers: this.headersFor(name), signal: AbortSignal.timeout(2_000) };
+      const response = await fetch(`${this.api(name)}/v1/status`, options);
       return statusSchema.parse(await response.json());
     } catch {
       return null;

@@ -8,6 +8,8 @@ import { openKeyFile, resolvePublicKey } from '../../../cli/shared/key-files.ts'
 import { findGenesis } from '../../../cli/shared/network.ts';
 import { createParty, signPartyFile } from '../../../cli/shared/party-files.ts';
 import { toHex } from '../../../crypto/bytes.ts';
+import { readOwnToken } from '../../../daemon/access/local-credentials.ts';
+import { loadConfig, type NodeConfig } from '../../../daemon/config.ts';
 import { EpochNet, freePort } from './epoch-net.ts';
 
 export class PartyNet extends EpochNet {
@@ -18,6 +20,12 @@ export class PartyNet extends EpochNet {
   issuerOf = (name: string): string => this.publicKeyOf(`${name}-issuer.key`);
 
   chainId = (): string => toHex(findGenesis({ network: this.at('net/genesis.json') }).genesis.chainId);
+
+  /** The chain is permissioned, so the status needs the token of the node's own commands. */
+  protected override headersFor(name: string): Record<string, string> {
+    const config = loadConfig(this.at('net', name, 'config.json')) as NodeConfig;
+    return { authorization: `Bearer ${readOwnToken(config)}` };
+  }
 
   async generateOfflineKeys(name: string): Promise<void> {
     for (const role of ['operator', 'issuer']) await this.generateKey(`${name}-${role}.key`);
