@@ -3,6 +3,8 @@
 
 import { copyFileSync, readFileSync } from 'node:fs';
 import t, { type Test } from 'tap';
+import { loadNodeFiles } from '../../../cli/shared/node-files.ts';
+import { inspectUnusedSignState } from '../../../keys/guard/sign-state-file.ts';
 import { membersMin, type Protocol, protocols } from '../../../protocol/base/modes.ts';
 import { eventually } from '../../support/eventually.ts';
 import { GENESIS } from '../../support/hosts/epoch-net.ts';
@@ -47,8 +49,11 @@ async function assertOrders(net: RecoveryNet, all: readonly string[], epoch: num
 for (const protocol of casesOf(protocols, ['multi-paxos']))
   t.test(`[REC-46] ${protocol}: the new keys are lost, and a second recovery ends the first one's epoch`, async (t) => {
     const { net, all, lost } = await recoverOnce(t, protocol);
+    const { signState, owner } = (await loadNodeFiles(net.path('net/node-0/config.json'))).keys[0]!;
     net.start('node-0');
-    await eventually('node-0 has begun the epoch', async () => (await net.status('node-0'))?.epoch === 1);
+    // The status names the epoch before the key has entered it.
+    const hasEntered = async () => (await inspectUnusedSignState(signState, owner))?.enteredEpoch === 1;
+    await eventually("node-0's key has entered the epoch", hasEntered);
     await net.stop('node-0');
     for (const name of lost) await net.replaceHost(name);
     for (const name of ['node-0', 'node-1']) t.match(await net.freeze(name), { stdout: /votes no more in epoch 1/ });
