@@ -27,7 +27,7 @@ const IMPORT = /(\bfrom |\bimport[ (]|\brequire\.resolve\()['"]([\w./@-]+)['"]/g
 
 /** Packages that are copied in, because npm cannot install them safely (docs/explain/adr/0005-dependencies.md). */
 const vendored = {
-  msgpackr: { main: 'index.js', files: /^((index|pack|unpack|iterators)\.js|LICENSE)$/ },
+  msgpackr: { main: 'index.js', files: /^((index|pack|unpack|iterators|scan)\.js|LICENSE)$/ },
   rocksdb: { main: 'leveldown.js', files: /^([\w-]+\.js|prebuilds|(.*\/)?(LICENSE|COPYING)[^/]*)$/ },
 };
 
