@@ -8,6 +8,7 @@ import t from 'tap';
 import { buildProgram } from '../../cli/program.ts';
 import { findEndpoints, findGenesis, loadNodeConfigAsOwner, readNetwork } from '../../cli/shared/network.ts';
 import { findTokenInFile } from '../../cli/shared/token-files.ts';
+import { PartyNet } from '../support/hosts/party-net.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
@@ -24,6 +25,9 @@ const change = at('change.json');
 const key = at('net/operators/node-0.key');
 await synod(['init', net, '--unencrypted']);
 await synod(['change', 'param', 'set', 'window=5', '--network', genesis, '--out', change]);
+const party = at('firms/east.json');
+mkdirSync(at('firms'));
+await new PartyNet(t, at('firms')).createFirm('east');
 mkdirSync(at('empty'));
 process.chdir(at('empty'));
 t.teardown(() => process.chdir('/'));
@@ -38,6 +42,9 @@ const nowhere = `demo, init, keys show, keys encrypt, keys decrypt, genesis asse
 const lines: Readonly<Record<string, readonly string[]>> = {
   'keys generate': ['new.key', '--unencrypted', '--sign-state'],
   'node token create': ['ops', '--role', 'read'],
+  'node party add': [party],
+  'node party list': [],
+  'node party renew': ['--issuer', key],
   'node token list': [],
   'node token export': [],
   'node token import': ['--none'],
@@ -73,6 +80,9 @@ const lines: Readonly<Record<string, readonly string[]>> = {
   'change member rotate': ['east', '--key', key, '--plan'],
   'change member operator': ['east', '--key', key, '--plan'],
   'change member address': ['east', 'none', '--plan'],
+  'change party add': [party, '--plan'],
+  'change party remove': ['east', '--plan'],
+  'change party replace': ['west', party, '--plan'],
   'change param rules': ['2', '--plan'],
   'change param set': ['window=5', '--plan'],
   'change param issuers': [key, '--plan'],

@@ -67,7 +67,7 @@ t.test('a command stops at a breakpoint', async (t) => {
   const port = await findFreePortRange('127.0.0.1', 1);
   const command = runWithNodeOption(t, `--inspect-brk=${port}`, ['verify', '--help']);
 
-  const waitForHit = await setBreakpoint(t, port, 'cli/audit/verify.ts', '.summary(');
+  const waitForHit = await setBreakpoint(t, port, 'cli/audit/verify.ts', 'define()');
 
   await t.resolves(waitForHit());
   t.match(await command.ended, { code: 0 });

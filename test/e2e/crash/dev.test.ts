@@ -22,7 +22,8 @@ t.test(`dev --protocol ${protocol}: healthy, and a line is ordered`, async (t) =
   const { stdout } = await eventually('the network is healthy', async () => {
     if (!dev.isRunning) throw new Error('synod dev has ended');
     const told = await synod(['why', '--network', 'net', '--timeout', '60s'], { cwd });
-    return told.code === 0 && told;
+    // If the members start while it asks them, the command takes a node's word instead.
+    return told.code === 0 && !told.stdout.includes('computed this health status') && told;
   });
   t.match(stdout, /^(healthy|idle): 3 of 3 answer; 1 more may fail; (idle|ordering) at height \d/);
   t.equal(JSON.parse(readFileSync(join(cwd, 'net', 'genesis.json'), 'utf8')).protocol, protocol);
