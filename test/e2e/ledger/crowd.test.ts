@@ -137,7 +137,7 @@ t.test('a crowd', async (t) => {
       await eventually('reads are refused', () => statuses.length >= 19);
       t.same(new Set(statuses), new Set([503]));
       const shows = async (route: string, words: RegExp) => words.test(await textAt(route));
-      await eventually('the readers are named', () => shows('v1/why', /readers of the user shop/));
+      await eventually('their user is named', () => shows('v1/health-status', /shop got no value/));
       leaving.abort();
       await reads;
       await eventually('the node has seen them leave', () => shows('metrics', /query\S+status="499"} \d{3}/));
