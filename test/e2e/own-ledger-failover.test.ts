@@ -174,7 +174,7 @@ t.test('each ledger goes on within 5 s, and applies each payment once', { skip, 
   const nodes = { member: startNode('member'), observer: startNode('observer') };
   await waitUntilReady('member');
   const issuer = '--key issuer.key --network net/genesis.json --timeout 180s';
-  await Promise.all(keys.map((key, i) => synodOn('member', `grant add ${key} --name north-${i} ${issuer}`)));
+  await synodOn('member', `grant add ${keys.map((key, i) => `${key} --name north-${i}`).join(' ')} ${issuer}`);
   await waitUntilReady('observer');
 
   const names = ['python', 'go', 'java', 'production'] as const;

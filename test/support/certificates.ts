@@ -48,7 +48,9 @@ export class PrivateCa {
     this.#folder = folder;
     writeFileSync(join(folder, 'ca.cnf'), CONFIG);
     writeFileSync(join(folder, 'ca.index'), '');
-    this.#run(`req -x509 ${newKeyOn('P-256')} -subj /CN=test-ca -keyout ca.key -out ca.crt`);
+    // Python refuses an authority that does not name the use of its key.
+    const usage = '-addext keyUsage=critical,keyCertSign';
+    this.#run(`req -x509 ${newKeyOn('P-256')} -subj /CN=test-ca ${usage} -keyout ca.key -out ca.crt`);
     this.file = join(folder, 'ca.crt');
     this.pem = readFileSync(this.file, 'utf8');
   }
