@@ -423,8 +423,7 @@ const clientExits: Readonly<Partial<Record<ClientErrorCode, number>>> = {
 const clientAdvice: Readonly<Partial<Record<ClientErrorCode, string>>> = {
   'genesis-mismatch': SAME_GENESIS_BYTES,
   'recovery-unknown': 'On this host: `synod recover accept HASH`, with the same --network.',
-  'recovery-missing':
-    'Give a recovered node with --replica. The file `recoveries` beside genesis.json has one line for each hash.',
+  'recovery-missing': `Give a recovered node with --replica. The file \`recoveries\` beside genesis.json has one line for each hash. ${recoveriesRemedy}`,
   'repeat-unsafe': 'Do not get round this with a later --first-attempt or another --id: either could pay twice.',
   'first-attempt-missing':
     'Give every attempt with this --id the time of the first one as --first-attempt. An earlier time is always safe.',
