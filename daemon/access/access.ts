@@ -12,7 +12,7 @@
 // often replaced after a theft. Nodes can read with their replica keys, because the handshake signs the role: a
 // client's handshake cannot be replayed as a member's.
 //
-// No decision is cached. Callers ask again for each request and for each frame of a stream, so a revocation applies at
+// No decision is kept here. Callers ask again for each request and for each frame of a stream, so a revocation applies at
 // once.
 
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';

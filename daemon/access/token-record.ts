@@ -23,8 +23,8 @@
 import {
   createCipheriv,
   createDecipheriv,
-  createHash,
   createHmac,
+  hash as digest,
   hkdfSync,
   randomBytes,
   timingSafeEqual,
@@ -114,7 +114,7 @@ function checksumOf(record: TokenRecord): string {
     each.encryptedKey,
   ]);
   const content = [idOf(record), record.roles, record.created, record.clientKey, secrets];
-  return createHash('sha256').update(JSON.stringify(content)).digest('hex');
+  return digest('sha256', JSON.stringify(content));
 }
 
 const withChecksum = (record: TokenRecord): TokenRecord => ({ ...record, checksum: checksumOf(record) });
@@ -128,7 +128,7 @@ const hashToken = (
   token: string,
   clientKey: string,
   { salt, until = '' }: Pick<TokenSecret, 'salt' | 'until'>,
-): string => createHash('sha256').update(`${token} ${salt} ${clientKey}${until}`).digest('hex');
+): string => digest('sha256', `${token} ${salt} ${clientKey}${until}`);
 
 /** Returns the secret of this token, even if the token has ended. */
 export const findSecret = (record: TokenRecord, token: string): TokenSecret | undefined =>

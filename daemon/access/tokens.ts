@@ -2,8 +2,12 @@
 // them.
 //
 // A token has the form `synod_NAME_SECRET`, and belongs to the record in the file `tokens/NAME` of the data directory
-// (token-record.ts). That file is read for each request, so a running node sees every change at once. A token belongs
-// to one node, because with a shared token one member could act as its holder at the others.
+// (token-record.ts). A token belongs to one node, because with a shared token one member could act as its holder at the
+// others.
+//
+// [AUTH-3] A running node sees every change at once. The requests of one turn of the event loop share one check of
+// a token, but a turn can be long. So each request still asks the system whether the file is the same. Every command
+// that ends a token replaces or removes that file before it returns.
 //
 // [AUTH-23] "Unknown" is a final answer, so it needs an intact store. A damaged or vanished record gives another result.
 // So does a missing folder `tokens`, since a node cannot tell whether it has lost that folder or has never had one.
@@ -17,7 +21,7 @@
 //     client keys are unchanged, so their grants still apply, and no issuer must sign.
 
 import { createHash, randomBytes } from 'node:crypto';
-import { existsSync, statSync } from 'node:fs';
+import { existsSync, type Stats, statSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
@@ -93,7 +97,7 @@ export interface ExpiredToken {
 }
 
 export type TokenCheck =
-  | { readonly status: 'valid'; readonly holder: TokenHolder }
+  | { readonly status: 'valid'; readonly holder: TokenHolder; readonly endsAt: number }
   | ExpiredToken
   /** Malformed, revoked, or from another node. */
   | { readonly status: 'unknown' }
@@ -101,6 +105,9 @@ export type TokenCheck =
   | { readonly status: 'no-tokens' }
   /** The record is damaged, has vanished, or cannot be read. The name in the token is unproved. */
   | { readonly status: 'unreadable'; readonly name: string; readonly error: Error };
+
+/** A valid token, with the file that has shown it. */
+type ValidToken = Extract<TokenCheck, { status: 'valid' }> & { readonly path: string; readonly file: Stats };
 
 export const describeExpiry = ({ name, expiredAt }: Pick<ExpiredToken, 'name' | 'expiredAt'>): string =>
   `token ${name} expired at ${new Date(expiredAt).toISOString().replace(/\.\d+/, '')}`;
@@ -126,6 +133,9 @@ function isRevokedBy(revoked: readonly string[], name: string, record: TokenReco
 /** Unlike `existsSync`, throws if the system cannot tell. */
 const isPresent = (path: string): boolean => statSync(path, { throwIfNoEntry: false }) !== undefined;
 
+const isSameFile = (one: Stats, other: Stats): boolean =>
+  one.ino === other.ino && one.ctimeMs === other.ctimeMs && one.size === other.size;
+
 const unreadable = (name: string, why: string): TokenCheck => ({
   status: 'unreadable',
   name,
@@ -145,7 +155,7 @@ function checkAgainstRecord(token: string, name: string, record: TokenRecord): T
 
   const deriveSecretKey = () => openClientKey(token, secret);
   const holder = { name: name || 'operator', isOfCommands: name === '', roles, clientKey, deriveSecretKey };
-  return { status: 'valid', holder };
+  return { status: 'valid', holder, endsAt: expiredAt };
 }
 
 export class TokenStore {
@@ -154,6 +164,8 @@ export class TokenStore {
   readonly #ownRecord: TokenRecord | null;
   /** The last record of each name that `check` has read, for at most TOKENS_MAX names. It never admits a token. */
   readonly #seenRecords = new Map<string, TokenRecord>();
+  /** The tokens that this turn of the event loop has found valid. */
+  readonly #validInTurn = new Map<string, ValidToken>();
 
   constructor(dataDir: string, ownToken?: string) {
     this.#directory = tokenFolderOf(dataDir);
@@ -162,20 +174,38 @@ export class TokenStore {
 
   /** [AUTH-3] [AUTH-23] Judges a token at this moment. Never throws. */
   check(token: string): TokenCheck {
-    const name = TOKEN.exec(token)?.[1];
+    const shared = this.#validInTurn.get(token);
+    const name = shared?.holder.name ?? TOKEN.exec(token)?.[1];
     if (name === undefined)
       return this.#ownRecord === null ? { status: 'unknown' } : checkAgainstRecord(token, '', this.#ownRecord);
 
     try {
-      const record = this.#readFile(name);
-      if (record === 'damaged') return unreadable(name, 'the file is damaged');
-      if (record === 'missing') return this.#checkWithoutFile(token, name);
+      // The file is identified before it is read. So a change during the read makes the next request read again.
+      const path = shared?.path ?? join(this.#directory, name);
+      const file = statSync(path, { throwIfNoEntry: false });
+      if (file === undefined) return this.#checkWithoutFile(token, name);
+      if (shared !== undefined && isSameFile(shared.file, file) && Date.now() < shared.endsAt) return shared;
 
-      this.#rememberRecord(name, record);
-      return this.#isRevoked(idOf(record)) ? { status: 'unknown' } : checkAgainstRecord(token, name, record);
+      const check = this.#checkAgainstFile(token, name);
+      if (check.status === 'valid') this.#shareForTurn(token, { ...check, path, file });
+      return check;
     } catch (error) {
       return unreadable(name, errorMessageOf(error));
     }
+  }
+
+  #checkAgainstFile(token: string, name: string): TokenCheck {
+    const record = this.#readFile(name);
+    if (record === 'damaged') return unreadable(name, 'the file is damaged');
+    if (record === 'missing') return this.#checkWithoutFile(token, name);
+
+    this.#rememberRecord(name, record);
+    return this.#isRevoked(idOf(record)) ? { status: 'unknown' } : checkAgainstRecord(token, name, record);
+  }
+
+  #shareForTurn(token: string, valid: ValidToken): void {
+    if (this.#validInTurn.size === 0) setImmediate(() => this.#validInTurn.clear());
+    this.#validInTurn.set(token, valid);
   }
 
   #rememberRecord(name: string, record: TokenRecord): void {

@@ -1,11 +1,13 @@
 // Rotated tokens: at one node, between nodes, and through backups. And what a node says if its store is at fault.
 
+import { execFileSync } from 'node:child_process';
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
 import t from 'tap';
 import { toHex } from '../../../crypto/bytes.ts';
 import { SECRETS_MAX, type TokenSet, TokenStore, tokenSetSchema } from '../../../daemon/access/tokens.ts';
+import { moduleUrl } from '../../../daemon/process/project-files.ts';
 import { testdir } from '../../support/testdir.ts';
 
 const HOUR = 3_600_000;
@@ -249,4 +251,35 @@ t.test('[AUTH-21] the revocation of a damaged record ends its other copies, and 
   const { token: successor } = await revoker.create('shop', ['submit']);
   t.equal(await other.import(exported(revoker)), null);
   t.strictSame(statuses(other, [second, successor]), ['unknown', 'valid']);
+});
+
+t.test('[AUTH-3] a token that another process ends is refused within the same turn of the event loop', async (t) => {
+  const endings = {
+    revoked: "await tokens.revoke('shop')",
+    replaced: "await tokens.rotate('shop', { oldToken: token, overlapMs: 0, until: Infinity })",
+  };
+  for (const [how, ending] of Object.entries(endings)) {
+    const tokens = node();
+    const { token } = await tokens.create('shop', ['submit']);
+    const script = `
+      const [, url, dataDir, token] = process.argv;
+      const tokens = new (await import(url)).TokenStore(dataDir);
+      ${ending};`;
+    const args = [String(moduleUrl('daemon/access/tokens.ts')), tokens.dataDir, token];
+
+    const first = tokens.check(token);
+    t.equal(tokens.authenticate(token), first.status === 'valid' && first.holder, 'a turn shares its check');
+    execFileSync(process.execPath, ['--input-type=module', '-e', script, ...args]);
+    t.equal(tokens.authenticate(token), null, how);
+  }
+});
+
+t.test('[AUTH-3] a token also expires within a turn', async (t) => {
+  const tokens = node();
+  const { token } = await tokens.create('shop', ['submit'], new Date(Date.now() + HOUR));
+  t.equal(tokens.check(token).status, 'valid');
+  const later = Date.now() + 2 * HOUR;
+  const clock = t.capture(Date, 'now', () => later);
+  t.equal(tokens.check(token).status, 'expired');
+  clock.restore();
 });
