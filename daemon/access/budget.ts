@@ -167,20 +167,33 @@ export class TimeBudget {
     );
   }
 
-  /**
-   * [BUD-3] Returns the time account of a connection that has just proved this key. `hasToken`:
-   * the operator has given the key a token.
-   */
-  accountOfClient(address: string, key: Bytes, hasToken = false): TimeAccount {
+  /** [BUD-3] Returns the time account of a connection that has just proved this key. */
+  accountOfClient(address: string, key: Bytes): TimeAccount {
     const name = toHex(key);
     const ownFrom = this.#now() + BUDGET_LIMITS.keyAgeMs;
 
     return this.#createAccount((reading) => {
       // A grant may begin or end while the connection lasts.
-      const weight = this.#weightOf(key) ?? (hasToken ? 1 : null);
+      const weight = this.#weightOf(key);
       if (weight === null) return this.#getOrCreateDebt(address, this.#now() < ownFrom ? '' : name, reading);
-      return Object.assign(this.#getOrCreateDebt(name, name, reading, NO_MAX), { weight, isKnown: true });
+      return this.#debtOfKnownKey(name, weight, reading);
     });
+  }
+
+  /**
+   * [BUD-3] Returns the time account of one request with a token. `clientKey` is the token's key, in hex.
+   * A request is short, so its weight is looked up once.
+   */
+  accountOfToken(clientKey: string): TimeAccount {
+    const weight = this.#weightOf(Buffer.from(clientKey, 'hex')) ?? 1;
+    return this.#createAccount((reading) => this.#debtOfKnownKey(clientKey, weight, reading));
+  }
+
+  #debtOfKnownKey(name: string, weight: number, reading?: ReadKind): Debt {
+    const debt = this.#getOrCreateDebt(name, name, reading, NO_MAX);
+    debt.weight = weight;
+    debt.isKnown = true;
+    return debt;
   }
 
   #createAccount(debt: (reading?: ReadKind) => Debt): TimeAccount {
@@ -382,7 +395,10 @@ function getOrCreateBounded<Entry>(
   entriesMax: number,
   make: () => Entry,
 ): Entry {
-  const key = map.has(name) || map.size < entriesMax ? name : '';
+  const known = map.get(name);
+  if (known !== undefined) return known;
+
+  const key = map.size < entriesMax ? name : '';
   const entry = map.get(key) ?? make();
   map.set(key, entry);
   return entry;

@@ -58,7 +58,7 @@ export function committedToJson(delivered: DecidedBundle, slice: BundleSlice, wa
   const { epochs, withReceipts, isShared, outcomes } = wanted;
   const { count, known = 0 } = slice;
   const summary = summaryToJson(delivered, slice);
-  const positionAfter = positionFormatter(delivered.maker.chain.block);
+  const { positionAfter } = textsOf(delivered);
   const positions = Array.from({ length: count }, (_, offset) => positionAfter(summary.firstTransaction + offset + 1));
   if (!withReceipts && outcomes === undefined) return { ...summary, positions };
   if (isShared) return { ...summary, positions, sharedProof: sharedProofToJson(delivered, slice, wanted) };
@@ -83,19 +83,48 @@ export const committedToShortJson = (delivered: DecidedBundle, slice: BundleSlic
   omitted: omissionToJson('busy', delivered, slice),
 });
 
-function summaryToJson({ bundle, receipt, maker }: DecidedBundle, { first, count }: BundleSlice) {
+/** The parts that the answers to all requests of one bundle share. */
+interface BundleTexts {
+  readonly bundle: string;
+  readonly blockHash: string;
+  readonly positionAfter: (count: number) => string;
+  /** The shared fields of the last receipt. They depend on the epochs that the user and the node know. */
+  base?: { readonly known: number; readonly provedEpochs: number; readonly fields: ReceiptBase };
+}
+
+type ReceiptBase = ReturnType<typeof receiptBase>;
+
+const textsByBundle = new WeakMap<DecidedBundle, BundleTexts>();
+
+function textsOf(delivered: DecidedBundle): BundleTexts {
+  let texts = textsByBundle.get(delivered);
+  if (texts !== undefined) return texts;
+
+  const { block } = delivered.maker.chain;
+  texts = {
+    bundle: toHex(delivered.bundle.digest),
+    blockHash: toHex(block.hash),
+    positionAfter: positionFormatter(block),
+  };
+  textsByBundle.set(delivered, texts);
+  return texts;
+}
+
+function summaryToJson(delivered: DecidedBundle, { first, count }: BundleSlice) {
+  const { receipt, maker } = delivered;
+  const { bundle, blockHash, positionAfter } = textsOf(delivered);
   const { block } = maker.chain;
   const firstTransaction = receipt.firstTransaction + first;
   return {
     status: 'committed' as const,
-    bundle: toHex(bundle.digest),
+    bundle,
     firstInBundle: first,
     height: block.header.height,
     time: block.header.time,
-    blockHash: toHex(block.hash),
+    blockHash,
     firstTransaction,
     transactionCount: count,
-    position: positionFormatter(block)(firstTransaction + count),
+    position: positionAfter(firstTransaction + count),
   };
 }
 
@@ -131,8 +160,16 @@ export function transactionReceipts(
   return perTransactionFields(delivered, slice).map((own) => ({ ...shared, ...own }));
 }
 
-const sharedReceiptFields = ({ maker: { chain } }: DecidedBundle, { known }: BundleSlice, epochs: EpochChain) =>
-  receiptBase({ ...chain, headerBytes: chain.block.headerBytes }, { crypto, epochs }, known);
+function sharedReceiptFields(delivered: DecidedBundle, { known = 0 }: BundleSlice, epochs: EpochChain): ReceiptBase {
+  const texts = textsOf(delivered);
+  const provedEpochs = epochs.proofs.length;
+  if (texts.base?.known === known && texts.base.provedEpochs === provedEpochs) return texts.base.fields;
+
+  const { chain } = delivered.maker;
+  const fields = receiptBase({ ...chain, headerBytes: chain.block.headerBytes }, { crypto, epochs }, known);
+  texts.base = { known, provedEpochs, fields };
+  return fields;
+}
 
 function perTransactionFields({ bundle, receipt, maker }: DecidedBundle, { first, count }: BundleSlice) {
   return bundle.transactions.slice(first, first + count).map((transaction, offset) => {

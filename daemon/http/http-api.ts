@@ -668,7 +668,7 @@ export class HttpApi {
     // A scrape is expensive. Its own time account keeps it from waiting for the other debts of its address.
     if (role === 'metrics') return budget.accountOfAddress(address, 'metrics');
     if (bearer === null) return budget.accountOfAddress(address, 'http');
-    return budget.accountOfClient(bearer.clientKey, Buffer.from(bearer.clientKey, 'hex'), true);
+    return budget.accountOfToken(bearer.clientKey);
   }
 
   /** Returns the time account that pays for a refusal, whichever token the request has. */

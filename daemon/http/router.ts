@@ -13,6 +13,7 @@ export type RouteMatch<Result> =
 
 /** The question for a page of a list may hold two keys of the greatest length, in hex. */
 const urlCharsMax = 7_168;
+const NO_PARAMETERS: ReadonlyMap<string, string> = new Map();
 
 export function matchRoute<Result>(routes: readonly Route<Result>[], method: string, url: string): RouteMatch<Result> {
   if (url.length > urlCharsMax)
@@ -39,6 +40,10 @@ export function matchRoute<Result>(routes: readonly Route<Result>[], method: str
 }
 
 function matchPathPattern(pattern: string, path: string): ReadonlyMap<string, string> | undefined {
+  const firstBrace = pattern.indexOf('{');
+  if (firstBrace < 0) return pattern === path ? NO_PARAMETERS : undefined;
+  if (!path.startsWith(pattern.slice(0, firstBrace))) return undefined;
+
   const names = pattern.split('/');
   const values = path.split('/');
   // `{path}` takes all remaining segments.
