@@ -25,6 +25,31 @@ function resetSharedHistogram(): LoopDelays {
   return sharedHistogram;
 }
 
+/** [LINK-4] The longest delay of the event loop in a usual heartbeat. */
+export class UsualDelay {
+  ms = 0;
+  readonly #heartbeatMs: number;
+  /** The last delay above a heartbeat, and how many samples have followed it. */
+  #lastStall = { ms: 0, samplesSince: 0 };
+
+  constructor(heartbeatMs: number) {
+    this.#heartbeatMs = heartbeatMs;
+  }
+
+  /** Takes the longest delay of one heartbeat. */
+  addSample(delayMs: number): void {
+    // One stall is not the usual delay. So a stall counts only as far as another recent one has reached.
+    const isStall = delayMs > this.#heartbeatMs;
+    const { ms: stallMs, samplesSince } = this.#lastStall;
+    const repeatedMs = samplesSince < FALL_HEARTBEATS ? stallMs : 0;
+    const ms = isStall ? Math.min(delayMs, Math.max(this.ms, repeatedMs)) : delayMs;
+    this.#lastStall = isStall ? { ms: delayMs, samplesSince: 0 } : { ms: stallMs, samplesSince: samplesSince + 1 };
+
+    // Load arrives at once, and a single quiet heartbeat does not end it.
+    this.ms += (ms - this.ms) / (ms > this.ms ? RISE_HEARTBEATS : FALL_HEARTBEATS);
+  }
+}
+
 export class LoopLag {
   /** Delays up to this are normal. */
   readonly #quietMs: number;
@@ -34,7 +59,7 @@ export class LoopLag {
   #reportedAt: number;
   /** Until this time, the histogram shows a stall that the core already knows. */
   #knownStallUntil = 0;
-  #usualMs = 0;
+  readonly #usual: UsualDelay;
   #reportedMs = 0;
   readonly #imposedWorkMs: () => number;
   /** The total of that work at the last step, at the step before, and before the histogram's oldest delay. */
@@ -50,6 +75,7 @@ export class LoopLag {
   ) {
     this.#imposedWorkMs = imposedWorkMs;
     this.#quietMs = heartbeatMs;
+    this.#usual = new UsualDelay(heartbeatMs);
     this.#now = now;
     this.#readAt = now();
     this.#reportedAt = this.#readAt;
@@ -93,8 +119,8 @@ export class LoopLag {
    * if that has changed much since it was last returned. Otherwise null.
    */
   takeChangedLagMs(): number | null {
-    if (Math.abs(this.#usualMs - this.#reportedMs) < RESOLUTION_MS / 2 + this.#reportedMs / 4) return null;
-    this.#reportedMs = Math.round(this.#usualMs);
+    if (Math.abs(this.#usual.ms - this.#reportedMs) < RESOLUTION_MS / 2 + this.#reportedMs / 4) return null;
+    this.#reportedMs = Math.round(this.#usual.ms);
     return this.#reportedMs;
   }
 
@@ -109,8 +135,7 @@ export class LoopLag {
     // The histogram learns of this turn's delay only after the turn.
     this.#workAt.histogram = this.#workAt.stepBefore;
 
-    // Load arrives at once, and a single quiet heartbeat does not end it.
-    this.#usualMs += (ms - this.#usualMs) / (ms > this.#usualMs ? RISE_HEARTBEATS : FALL_HEARTBEATS);
+    this.#usual.addSample(ms);
     return ownMs > this.#quietMs && now > this.#knownStallUntil ? ownMs : 0;
   }
 }

@@ -4,7 +4,7 @@
 import t from 'tap';
 import { WriteLag } from '../../../daemon/loop/persister.ts';
 import { Clock } from '../../../daemon/replica/clock.ts';
-import { LoopLag } from '../../../daemon/replica/loop-lag.ts';
+import { LoopLag, UsualDelay } from '../../../daemon/replica/loop-lag.ts';
 import { asReplicaId } from '../../../protocol/base/types.ts';
 import {
   asking,
@@ -97,6 +97,21 @@ t.test('STALL-1: a loop reports its lag with frames, except the lag that the cor
   t.equal(lag.takeStallMs(0, 60), 50, 'since the last step');
   now = 900;
   t.equal(lag.takeStallMs(600, 60), 0, 'the core was called late and knows');
+});
+
+t.test('LINK-4: one stall is not the usual delay, but repeated stalls are', async (t) => {
+  const usualAfter = (...delaysMs: number[]) => {
+    const usual = new UsualDelay(HEARTBEAT);
+    for (const ms of delaysMs) usual.addSample(ms);
+    return usual.ms;
+  };
+  const calm = Array<number>(8).fill(0);
+  t.equal(usualAfter(5_000), 0);
+  t.equal(usualAfter(40, 5_000), 20, 'it changes nothing');
+  t.equal(usualAfter(5_000, ...calm, 5_000), 0, 'nor does another one much later');
+  t.equal(usualAfter(5_000, 120), 60, 'the work after a pause counts with its own delay');
+  t.equal(usualAfter(300, 0, 5_000), 150, 'a pause under load counts like that load');
+  t.equal(usualAfter(400, 400, 400), 300);
 });
 
 t.test("STALL-1: a step that the primary's messages have made late is no stall", async (t) => {
