@@ -30,6 +30,8 @@ export interface QueuedRequest extends Submission {
 export class RequestQueue<Request extends QueuedRequest> {
   /** The sum of `bundleBytes`. */
   bytes = 0;
+  /** The number of requests. */
+  size = 0;
   /** By address. None is empty. */
   readonly #queues = new Map<string, { readonly requests: FairSubmissionQueue<Request>; bytes: number }>();
   readonly #addresses = new DeficitRoundRobin<string>();
@@ -56,6 +58,7 @@ export class RequestQueue<Request extends QueuedRequest> {
     this.#addresses.charge(address, 0);
     this.#memoryQuota.adjustUsage(address, memoryBytesOf(request));
     this.bytes += bundleBytes;
+    this.size += 1;
   }
 
   /** Returns false if the request is not queued. */
@@ -72,6 +75,7 @@ export class RequestQueue<Request extends QueuedRequest> {
 
     this.#memoryQuota.adjustUsage(address, -memoryBytesOf(request));
     this.bytes -= bundleBytes;
+    this.size -= 1;
     return true;
   }
 

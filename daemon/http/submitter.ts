@@ -29,6 +29,7 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import { assert } from '../../protocol/base/assert.ts';
 import { asHash, asHeight, type Hash } from '../../protocol/base/types.ts';
+import { type Gathering, newGathering, recordDecision, updateHold } from '../../protocol/engine/gathering.ts';
 import { type AccessProblem, isSelfAuthorised } from '../../protocol/engine/grants.ts';
 import { isControlValid } from '../../protocol/verify/verify.ts';
 import { decodeBundle, encodeBundlePayload, isRefusal } from '../../protocol/wire/codec.ts';
@@ -170,6 +171,8 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   #shortestMs = 0;
   #sentAt = 0;
   #gapTimer: NodeJS.Timeout | undefined;
+  /** [PACE-7] Counts requests. */
+  readonly #gathering: Gathering = newGathering();
   #scheduled = false;
   #draining = false;
   /** False once members have refused what this node has admitted. One request would then spoil the others' bundle. */
@@ -244,17 +247,29 @@ export class Submitter implements ReceiptWaiter, BundleSender {
   // ---- from the tracker ----
 
   onReceipts(bundles: readonly DecidedBundle[]): void {
+    const now = this.#parts.now();
+    let answered = 0;
+    let roundMs = 0;
     for (const delivered of bundles) {
       const ended = this.#endFlight(delivered.bundle.digest);
       if (ended === null) continue;
       ended.session.sequence += 1;
       // A lone bundle shows the present path, even if that has become longer.
-      const flightMs = this.#parts.now() - ended.sentAt;
+      const flightMs = now - ended.sentAt;
       if (ended.isLone || flightMs < this.#shortestMs) this.#shortestMs = flightMs;
       notifyCommitted(ended.jobs, delivered);
+      answered += ended.jobs.length;
+      roundMs = Math.max(roundMs, flightMs);
     }
 
+    if (answered > 0) recordDecision(this.#gathering, { answered, roundMs, waitMsMax: this.#gatheringMsMax() }, now);
     this.#scheduleSend();
+  }
+
+  /** [PACE-7] Returns how long a bundle may wait for returning users. On a long path, bundles are paced instead. */
+  #gatheringMsMax(): number {
+    const halfHeartbeatMs = this.#replica.document.parameters.heartbeatMs / 2;
+    return this.#shortestMs <= halfHeartbeatMs && this.#parts.uplink.isFree ? halfHeartbeatMs : 0;
   }
 
   onAdmission(digest: Hash, code: TrackerCode, final: boolean): void {
@@ -343,18 +358,33 @@ export class Submitter implements ReceiptWaiter, BundleSender {
     while (this.#urgentQueue.bytes > 0 && this.#inFlight.size < flightsMax + flightsUsual)
       this.#signAndSubmitBundle(this.#urgentQueue.takeBatch(0, 0));
 
+    if (this.#queue.size === 0) return;
+    const now = this.#parts.now();
+    const heldUntil = this.#updateHold(now);
+    if (heldUntil > now) return this.#sendAgainAt(heldUntil);
+
     const { uplink } = this.#parts;
     while (this.#queue.bytes > 0 && uplink.isFree) {
       const sentBytes = this.sendBundle();
-      if (sentBytes === 0) return this.#armPacingTimer();
+      if (sentBytes === 0) return this.#sendAgainAt(this.#nextPacedSendAt());
     }
 
     // If requests are left, the uplink is full. Its queue calls `sendBundle` when this submitter is next.
     if (this.#queue.bytes > 0) uplink.addSender(this);
   }
 
-  #armPacingTimer(): void {
-    const waitMs = this.#nextPacedSendAt() - this.#parts.now();
+  /** [PACE-7] Notes the backlog, and returns until when the queued requests wait for returning users. */
+  #updateHold(now: number): number {
+    let undecided = 0;
+    for (const { flight } of this.#inFlight.values()) undecided += flight?.jobs.length ?? 0;
+    const heldUntil = updateHold(this.#gathering, { waiting: this.#queue.size, undecided }, now);
+
+    const isBundleSmall = this.#queue.bytes < this.#replica.document.parameters.bundleBytesMax / 2;
+    return isBundleSmall ? heldUntil : now;
+  }
+
+  #sendAgainAt(time: number): void {
+    const waitMs = time - this.#parts.now();
     clearTimeout(this.#gapTimer);
     if (Number.isFinite(waitMs))
       this.#gapTimer = setTimeout(() => this.#sendQueuedJobs(), Math.max(1, Math.ceil(waitMs))).unref();

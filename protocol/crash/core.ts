@@ -43,6 +43,7 @@ import type { Extension } from '../engine/chain-state.ts';
 import { adoptState, type CheckpointState, deliver, endEpoch, maybeSweepMempool } from '../engine/deliver.ts';
 import { updateDiskPressure } from '../engine/disk-low.ts';
 import { explainBundle } from '../engine/explain.ts';
+import { expectReturningUsers } from '../engine/pacing.ts';
 import {
   decodeOwnBlock,
   hardStateOfEpoch,
@@ -307,6 +308,7 @@ export abstract class CrashCore extends Shell implements Core {
     s.out.records.push({ type: 'block', height, hash: block.hash, bytes });
 
     deliver(s, extension, null);
+    expectReturningUsers(s, s.feed.window.baseMs ?? 0);
     this.#onHeightDecided(height);
 
     if (this.hasEpochEnded) return endEpoch(s, block, null);

@@ -10,7 +10,7 @@ import { asHeight, type Height } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax } from '../chain/genesis.ts';
-import { isSmallBlockDueOrSchedule } from '../engine/pacing.ts';
+import { isSmallBlockDueOrSchedule, updateBlockHold } from '../engine/pacing.ts';
 import { exactBlockShareOf } from '../engine/send-queue.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
 import { payloadBytes, targetBlockBytes } from './flow-control.ts';
@@ -45,7 +45,8 @@ export function maybePickBundles(s: CrashState, slot: Height): readonly SignedBu
 
   const { window: sent } = s.feed;
   const bareRoundMs = 2 * sent.bytes < sent.bytesMax ? (sent.baseMs ?? 0) : 0; // PACE-4
-  if (isSmallBlock(s, bundles) && !isSmallBlockDueOrSchedule(s, { eagerDepth: EAGER_DEPTH, bareRoundMs })) return null;
+  const pace = { eagerDepth: EAGER_DEPTH, bareRoundMs, heldUntil: updateBlockHold(s, bundles) };
+  if (isSmallBlock(s, bundles) && !isSmallBlockDueOrSchedule(s, pace)) return null;
 
   s.pacing.proposedAt = s.now;
   return bundles;

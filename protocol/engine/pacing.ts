@@ -9,6 +9,8 @@
 // the window. Only distance earns more blocks. Their number follows the round without queues, but the gap follows the
 // real round. So if processors or links fall behind, the rounds grow, and the blocks become fewer and larger.
 //
+// Between near members a small block may also wait for the users that the last decision has answered (gathering.ts).
+//
 // The price: a light load on long paths makes up to 100 blocks a second with four members, and each costs processor
 // time and disk space.
 //
@@ -16,7 +18,9 @@
 // A bundle waits for 15 ms on average. If the proposer's event loop is 20 ms late, the gap is
 // 80 ms.
 
-import { ROUND_TRIP_MS_MAX } from './paths.ts';
+import type { SignedBundle } from '../chain/bundle.ts';
+import { recordDecision, updateHold } from './gathering.ts';
+import { ROUND_TRIP_MS_MAX, wasUplinkFull } from './paths.ts';
 import type { SharedState } from './state.ts';
 
 /** The least gap for each member, in ms. A block's messages then take less than half of the thinnest uplink. */
@@ -30,7 +34,12 @@ const LAG = { usualMs: 10, factor: 8 } as const;
 /** The usual voting time is a moving average, which each block moves by its difference divided by this. */
 const VOTING_SMOOTHING = 4;
 
+/** [PACE-7] Users are awaited only if a round without queues takes at most this long, in ms. */
+const GATHERING_ROUND_MS_MAX = 10;
+
 export interface Pace {
+  /** [PACE-7] The end of the wait for returning users. */
+  readonly heldUntil: number;
   /** [PACE-6] The earliest time for a small block. */
   readonly notBefore?: number;
   /** With fewer undecided blocks than this, a small block waits only for a busy processor. */
@@ -60,9 +69,31 @@ function smallBlockDueAt(s: SharedState, { eagerDepth, bareRoundMs }: Pace): num
 
 /** Returns true if a small block may be proposed now. Otherwise notes when to look again. */
 export function isSmallBlockDueOrSchedule(s: SharedState, pace: Pace): boolean {
-  const at = Math.max(smallBlockDueAt(s, pace), pace.notBefore ?? 0);
+  const at = Math.max(smallBlockDueAt(s, pace), pace.heldUntil, pace.notBefore ?? 0);
   s.pacing.proposeAt = at > s.now ? at : Number.POSITIVE_INFINITY;
   return at <= s.now;
+}
+
+/** [PACE-7] Notes which bundles could be proposed, and returns until when a small block waits for returning users. */
+export function updateBlockHold({ chain, pacing, now }: SharedState, bundles: Iterable<SignedBundle>): number {
+  let waiting = 0;
+  for (const { transactions } of bundles) waiting += transactions.length;
+  const undecided = chain.reduce((sum, { block }) => sum + block.header.transactionCount, 0);
+  return updateHold(pacing.gathering, { waiting, undecided }, now);
+}
+
+/** [PACE-7] Notes that the head of the chain has just been decided, so that its users may be about to return. */
+export function expectReturningUsers(s: SharedState, bareRoundMs: number): void {
+  const { pacing, parameters, chainState, now } = s;
+  const halfHeartbeatMs = parameters.heartbeatMs / 2;
+  const isNear = bareRoundMs <= GATHERING_ROUND_MS_MAX && pacing.votingMs <= halfHeartbeatMs && !wasUplinkFull(s);
+
+  const answered = chainState.head.header.transactionCount;
+  recordDecision(
+    pacing.gathering,
+    { answered, roundMs: pacing.votingMs, waitMsMax: isNear ? halfHeartbeatMs : 0 },
+    now,
+  );
 }
 
 /** Lets the proposer look at its bundles again, if a small block has waited until now. */

@@ -10,6 +10,7 @@
 import type { Hex, Millis, ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { FetchRequest } from '../wire/replica-messages.ts';
+import { type Gathering, newGathering } from './gathering.ts';
 
 export class SendQueue {
   /** Unsent bundles by digest, oldest first. `clients` has the same digests as a fair queue of the clients. */
@@ -87,4 +88,6 @@ export class Pacing {
   /** [PACE-4] When this replica last proposed a block, and when a small block that waits is due. */
   proposedAt = 0;
   proposeAt = Number.POSITIVE_INFINITY;
+  /** [PACE-7] The wait for returning users. */
+  gathering: Gathering = newGathering();
 }

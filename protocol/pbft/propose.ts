@@ -20,8 +20,8 @@ import type { SignedBundle } from '../chain/bundle.ts';
 import { blockTransactionsMax } from '../chain/genesis.ts';
 import type { BlockProblem } from '../engine/chain-state.ts';
 import { BLOCK_OPENINGS_MAX, sessionKey } from '../engine/client-sessions.ts';
-import { isSmallBlockDueOrSchedule } from '../engine/pacing.ts';
-import { baseQuorumRoundTripMs, wasUplinkFull } from '../engine/paths.ts';
+import { isSmallBlockDueOrSchedule, updateBlockHold } from '../engine/pacing.ts';
+import { wasUplinkFull } from '../engine/paths.ts';
 import { exactBlockShareOf } from '../engine/send-queue.ts';
 import { blockClock } from '../engine/wall-clock.ts';
 import type { CompactBlock } from '../wire/replica-messages.ts';
@@ -40,10 +40,8 @@ import {
 import type { HeldBatch } from './lanes-state.ts';
 import { acceptedTip, type PbftState } from './state.ts';
 import { sendProposal } from './voting.ts';
-import { NEAR } from './voting-effects.ts';
+import { bareRoundMsOf, NEAR } from './voting-effects.ts';
 
-/** A round is three messages: the proposal, the prepares and the commits. */
-const TRIPS_PER_ROUND = 1.5;
 /** [PACE-6] The bytes of a compact block and a commit on the uplink. */
 const BLOCK_BYTES = 830;
 /**
@@ -79,8 +77,12 @@ export function proposeBlocks(s: PbftState): void {
 
     const { bundles, share } = selectBundlesForBlock(s);
     const [firstBatch] = bundles.values();
-    s.mayPropose = firstBatch !== undefined && (share >= 1 / 2 || isSmallProposalDueOrSchedule(s));
-    if (!s.mayPropose || firstBatch === undefined) return;
+    s.mayPropose = firstBatch !== undefined;
+    if (firstBatch === undefined) return;
+
+    const heldUntil = updateBlockHold(s, bundles.keys());
+    s.mayPropose = share >= 1 / 2 || isSmallProposalDueOrSchedule(s, heldUntil);
+    if (!s.mayPropose) return;
 
     const block = proposeBlock(s, [...bundles.keys()], blockClock(s));
     if (block === null) return;
@@ -143,10 +145,11 @@ function buildCompactBlock(
  * [PACE-3] [PACE-6] True if a small block may leave now. Near members save votes by waiting, and far ones would lose a
  * round.
  */
-function isSmallProposalDueOrSchedule(s: PbftState): boolean {
+function isSmallProposalDueOrSchedule(s: PbftState, heldUntil: number): boolean {
   return isSmallBlockDueOrSchedule(s, {
+    heldUntil,
     eagerDepth: s.view.nearRounds >= NEAR.rounds ? 1 : 2,
-    bareRoundMs: TRIPS_PER_ROUND * baseQuorumRoundTripMs(s),
+    bareRoundMs: bareRoundMsOf(s),
     notBefore: s.chain.length > 0 || isAnyUplinkSaturated(s) ? Math.ceil(s.view.pacedAt) : 0,
   });
 }

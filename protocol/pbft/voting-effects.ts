@@ -3,6 +3,8 @@
 
 import { type Height, hexOf, type View } from '../base/types.ts';
 import type { Block } from '../chain/block.ts';
+import { expectReturningUsers } from '../engine/pacing.ts';
+import { baseQuorumRoundTripMs } from '../engine/paths.ts';
 import { retainPrimaryPrepares } from './accuse.ts';
 import { closeDecidedBundles, releaseAllProposedBatches } from './lanes.ts';
 import { isPrimaryMoving } from './placement.ts';
@@ -13,6 +15,12 @@ import { removeWaitingBlock } from './waiting-blocks.ts';
 
 /** [PACE-3] Members count as near after this many rounds of at most this time, less the longer rounds. */
 export const NEAR = { rounds: 64, roundMs: 20 } as const;
+
+/** A round is three messages: the proposal, the prepares and the commits. */
+const TRIPS_PER_ROUND = 1.5;
+
+/** [PACE-4] Returns the time from a proposal to its decision if nothing queues, in ms. */
+export const bareRoundMsOf = (s: PbftState): number => TRIPS_PER_ROUND * baseQuorumRoundTripMs(s);
 
 /** Counts and announces the view change. A move of the primary is not counted, because it is no reason for an alert. */
 export function beforeViewIsRequested(s: PbftState, view: View, reason: string): void {
@@ -70,6 +78,7 @@ export function afterBlockIsPrepared({ view, now }: PbftState, height: Height): 
 /** Takes the block's bundles out of the lanes, and credits the primary with progress. */
 export function afterBlockIsDecided(s: PbftState, { header, bundles }: Block): void {
   measureRound(s, header.height);
+  if (s.view.leading) expectReturningUsers(s, bareRoundMsOf(s));
   s.decidedAt = s.now;
   closeDecidedBundles(s, bundles);
   reduceTimeoutBackoff(s);

@@ -87,3 +87,28 @@ t.test('a queue is no distance', async (t) => {
   for (let i = 0; i < 20; i++, clock.now += 20) await request();
   t.equal(replica.submitted.length, 8);
 });
+
+t.test('[PACE-7] users who return one by one share a bundle, and a missing one delays it by a round', async (t) => {
+  const { clock, replica, request } = await start(t);
+  const ROUND_MS = 10;
+  /** Lets so many users send, 1 ms apart. Returns the sizes of the bundles that have left. */
+  const send = async (users: number) => {
+    for (let user = 0; user < users; user++, clock.now += 1) await request();
+    return replica.submitted.map(({ transactions }) => transactions.length);
+  };
+  const decide = async () => {
+    clock.now += ROUND_MS;
+    await replica.decide([replica.submitted.splice(0)]);
+  };
+
+  t.same(await send(4), [1, 1, 1, 1], 'nothing is known about these users yet');
+  for (let round = 0; round < 40; round++) await decide().then(() => send(4));
+  await decide();
+  t.same(await send(4), [4]);
+
+  await decide();
+  t.same(await send(3), []);
+  clock.now += ROUND_MS + 1;
+  await eventually('the bundle leaves without the fourth user', () => replica.submitted[0]);
+  t.equal(replica.submitted[0]?.transactions.length, 3);
+});

@@ -1,7 +1,10 @@
-// Small blocks on long paths, in virtual time.
+// Small blocks on long and on short paths, in virtual time.
 // Suite: long, background.
 
 import t from 'tap';
+import { SimClient } from '../../../lab/sim/users/clients.ts';
+import { Cluster } from '../../../lab/sim/world/cluster.ts';
+import { standInKey } from '../../../lab/sim/world/signatures.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import { type Region, spread } from '../../support/core/regions.ts';
 
@@ -71,3 +74,42 @@ t.test('[PACE-5] a Raft leader under a paced load finds a far successor', async 
     t.not(cluster.primary, leader);
   }
 });
+
+/** Returns the transactions in a block, if six users each submit again soon after their member has decided. */
+function blockSizeOfReturningUsers(protocol: Protocol, oneWayMs: number): number {
+  const cluster = new Cluster({ n: 4, protocol, history: false });
+  cluster.faults = { delayMs: [0, 0], loss: 0, repeat: 0, writeMs: [3, 4], inOrder: true };
+  cluster.network.distanceMs = (from, to) => (from === to ? 0 : oneWayMs);
+  cluster.run(2_000);
+
+  const member = cluster.primaryAmong([0, 1, 2, 3]);
+  const others = [0, 1, 2, 3].filter((id) => id !== member).slice(0, 2);
+  const users = [member, member, ...others, ...others].map((at, index) => ({
+    at,
+    client: new SimClient(cluster.genesis, '', index + 1, standInKey('users')),
+  }));
+  const submit = ({ at, client }: (typeof users)[number]) =>
+    cluster.submit(at, client.bundle([new Uint8Array(8)], { validUntil: cluster.chain.size + 500 }));
+  const sizes: number[] = [];
+  cluster.watch = (at, { deliver }) => {
+    for (const { block } of deliver) {
+      if (at === member) sizes.push(block.header.transactionCount);
+      for (const { session } of block.bundles) {
+        const user = users[session - 1];
+        if (user?.at === at) cluster.after(0, () => submit(user));
+      }
+    }
+  };
+  for (const [index, user] of users.entries()) cluster.after(2 * index, () => submit(user));
+
+  while (sizes.length < 120) cluster.run(100);
+  return sizes.slice(-40).reduce((sum, size) => sum + size) / 40;
+}
+
+for (const protocol of ['pbft', 'raft', 'multi-paxos'] as const)
+  t.test(`[PACE-7] ${protocol}: near members put returning users into one block, and far ones do not`, async (t) => {
+    const near = blockSizeOfReturningUsers(protocol, 1);
+    const far = blockSizeOfReturningUsers(protocol, 15);
+    t.ok(near > 5.5, `${near} transactions in a block`);
+    t.ok(far < 4, `${far} transactions in a block`);
+  });
