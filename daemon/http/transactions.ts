@@ -33,7 +33,7 @@ import type { DecidedBundle } from '../gateway/receipt-maker.ts';
 import { type Deferred, deferred } from '../shared/deferred.ts';
 import { HUNG_UP, PROBED, SERVED, WITHDRAWN } from '../telemetry/service-meter.ts';
 import type { AppApi, ProvedOutcomes } from './app-api.ts';
-import { checkBodyHeaders, readBody } from './body.ts';
+import { openBody, type RequestBody } from './body.ts';
 import { type BundleSlice, committedToJson, committedToShortJson, doReceiptsFitInAnswer } from './committed.ts';
 import { type Exchange, isProblem, jsonReply, type LaterResult, type Reply, type Responder } from './exchange.ts';
 import { parameters, parseChoice, parseInteger } from './parameters.ts';
@@ -86,8 +86,8 @@ export function beginSubmission(options: TransactionsOptions, exchange: Exchange
 
   // The limit allows for hex, which is the wider of the two encodings.
   const bytesMax = 2 * options.parameters().bundleBytesMax + bodyOverheadBytes;
-  const bodyBytes = checkBodyHeaders(exchange, bytesMax, options.memory);
-  return isProblem(bodyBytes) ? bodyBytes : new PendingSubmission(options, exchange, wanted, bodyBytes);
+  const body = openBody(exchange, bytesMax, options.memory);
+  return isProblem(body) ? body : new PendingSubmission(options, exchange, wanted, body);
 }
 
 function parseSubmitQuery(query: Exchange['query'], { app }: TransactionsOptions) {
@@ -117,8 +117,8 @@ class PendingSubmission implements LaterResult<Answer> {
   readonly #wanted: SubmitQuery;
   readonly #submitter: Submitter;
   readonly #arrivedAt = performance.now();
-  /** The memory that counts against the address until the request is queued or answered. */
-  #bodyBytes: number;
+  /** Its memory counts against the address until the request is queued or answered. */
+  readonly #body: RequestBody;
   /** Null once the request has its answer. */
   #responder: Responder<Answer> | null = null;
   #job: Job | null = null;
@@ -128,20 +128,19 @@ class PendingSubmission implements LaterResult<Answer> {
   /** True if the client has left before its answer. A client that has its `location` has not hung up. */
   #hasHungUp = false;
 
-  constructor(options: TransactionsOptions, exchange: Exchange, wanted: SubmitQuery, bodyBytes: number) {
+  constructor(options: TransactionsOptions, exchange: Exchange, wanted: SubmitQuery, body: RequestBody) {
     this.#options = options;
     this.#exchange = exchange;
     this.#wanted = wanted;
     this.#submitter = options.submitters.forToken(exchange.bearer ?? null);
-    this.#bodyBytes = bodyBytes;
+    this.#body = body;
   }
 
   start(responder: Responder<Answer>): void {
-    const { request, address, account, owner } = this.#exchange;
+    const { account, owner } = this.#exchange;
     this.#responder = responder;
-    this.#options.memory.adjustUsage(address, this.#bodyBytes);
 
-    readBody(request, this.#bodyBytes, (body) => {
+    this.#body.read((body) => {
       if (isProblem(body)) return this.#respond(body);
       owner.cancelCallbacks.add(this.#onDeadline);
       account.callWhenSolvent(() => runCatching(() => this.#parseAndAdmit(body), this.#fail), this.#fail);
@@ -339,8 +338,7 @@ class PendingSubmission implements LaterResult<Answer> {
 
   #releaseBodyAndTimer(): void {
     clearTimeout(this.#timer);
-    if (this.#bodyBytes > 0) this.#options.memory.adjustUsage(this.#exchange.address, -this.#bodyBytes);
-    this.#bodyBytes = 0;
+    this.#body.releaseMemory();
   }
 }
 
