@@ -41,6 +41,8 @@ export class EventStreams {
   #timer: NodeJS.Timeout | undefined;
   /** The overview in JSON, which all readers share until the next tick. */
   #overview: string | null = null;
+  /** The last update that was made since the tick. All readers that have missed none get the same bytes. */
+  #update: { readonly from: number | null; readonly to: number; readonly bytes: Buffer } | null = null;
 
   constructor(feed: Feed, onError: (error: unknown) => void) {
     this.#feed = feed;
@@ -73,6 +75,7 @@ export class EventStreams {
 
   sendUpdates(): void {
     this.#overview = null;
+    this.#update = null;
     if (this.#readers.size === 0) this.close();
     for (const reader of this.#readers) {
       if (reader.missed++ >= EVENT_LIMITS.stalledUpdatesMax) this.#disconnectReader(reader);
@@ -113,13 +116,22 @@ export class EventStreams {
     // The stream can outlast its token, so each update checks the token again [AUTH-3].
     if (reader.exchange.findRefusal?.()) return this.#disconnectReader(reader);
 
-    this.#overview ??= JSON.stringify(this.#feed.overview());
-    const entries = JSON.stringify(this.#feed.ring.entriesSince(position ?? 0));
-    const text = `data: {"first":${position === null},"overview":${this.#overview},"entries":${entries}}\n\n`;
-
+    const update = this.#getOrEncodeUpdate(position);
     reader.position = this.#feed.ring.end;
     reader.missed = 0;
-    account.surcharge(account.prices.lookup + ANSWER_PASSES * text.length * account.prices.byte);
-    response.write(text);
+    account.surcharge(account.prices.lookup + ANSWER_PASSES * update.length * account.prices.byte);
+    response.write(update);
+  }
+
+  /** Returns the update for a reader at this position in the ring. */
+  #getOrEncodeUpdate(from: number | null): Buffer {
+    const { ring } = this.#feed;
+    if (this.#update?.from === from && this.#update.to === ring.end) return this.#update.bytes;
+
+    this.#overview ??= JSON.stringify(this.#feed.overview());
+    const entries = JSON.stringify(ring.entriesSince(from ?? 0));
+    const bytes = Buffer.from(`data: {"first":${from === null},"overview":${this.#overview},"entries":${entries}}\n\n`);
+    this.#update = { from, to: ring.end, bytes };
+    return bytes;
   }
 }

@@ -301,6 +301,7 @@ t.test('[CON-2] the ring and the readers are bounded, readers pay, and stalled o
   const ring = new FeedRing();
   for (let at = 0; at < 2 * RING_ENTRIES_MAX; at++) ring.add({ type: 'epoch', at, epoch: 1 });
   let overviews = 0;
+  const updates = new Set<Buffer>();
   const events = new EventStreams({ ring, overview: () => overviews++ as never }, (error) => t.error(error));
   const open = (address: string, { writableLength = 0, owes = false } = {}) => {
     const reader = { sizes: [] as number[], paid: 0, ended: 0 };
@@ -312,7 +313,10 @@ t.test('[CON-2] the ring and the readers are bounded, readers pay, and stalled o
       request,
       owner: { cancelled: new Promise(() => {}) },
     } as never) as Reply;
-    const write = (text: string) => reader.sizes.push(JSON.parse(text.slice(5)).entries.length);
+    const write = (update: Buffer) => {
+      updates.add(update);
+      reader.sizes.push(JSON.parse(String(update).slice(5)).entries.length);
+    };
     reply.stream?.({ writableLength, write } as never);
     return reply.status === 200 ? reader : null;
   };
@@ -326,6 +330,9 @@ t.test('[CON-2] the ring and the readers are bounded, readers pay, and stalled o
   const admitted = (address?: string) => Array.from({ length: 99 }, (_, i) => open(address ?? `${i}`)).filter(Boolean);
   t.equal(admitted('a').length, EVENT_LIMITS.readersPerAddressMax - 1);
   t.equal(admitted().length, EVENT_LIMITS.readersMax - EVENT_LIMITS.readersPerAddressMax);
+  updates.clear();
+  events.sendUpdates();
+  t.equal(updates.size, 1, 'all readers share the bytes of an update');
   events.close();
 });
 
