@@ -47,6 +47,8 @@ export interface DecidedRangeQuery {
   readonly to: Height;
   /** Limits the bytes of headers, bodies and certificates. The first block is returned even if it is larger. */
   readonly bytesMax: number;
+  /** The range ends with the block that brings the number of its transactions to this many. */
+  readonly enoughTransactions?: number;
   /** Bodies stay empty and do not count. */
   readonly headersOnly?: boolean;
   /** End at a block with a certificate, or carry headers up to one. A block without a proof is damage. */
@@ -310,6 +312,7 @@ async function readEntriesWithinBudget(
   const entries: DecidedEntry[] = [];
   const to = Math.min(query.to, lastContiguousHeight(context, query.from));
   let bytes = 0;
+  let transactionsLeft = query.enoughTransactions;
   let windowHeights = windowHeightsMin;
 
   for (let at: number = query.from; at <= to;) {
@@ -320,6 +323,10 @@ async function readEntriesWithinBudget(
       if (bytes > query.bytesMax && entries.length > 0) return entries;
       checkParent(context, entries.at(-1), entry);
       entries.push(entry);
+
+      if (transactionsLeft === undefined) continue;
+      transactionsLeft -= decodeHeader(entry.header)!.transactionCount; // a checked header
+      if (transactionsLeft <= 0) return entries;
     }
 
     const isIncomplete = window.length < end - at + 1;

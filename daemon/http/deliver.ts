@@ -4,7 +4,9 @@
 //
 // A page comes from one of two places:
 //   memory    The newest blocks. All readers at one position share one page, and pay the plain price for their copy.
+//             Pages at different positions share the JSON of each whole block (page-draft.ts).
 //   the log   Older blocks. The page is made for one reader, in a turn of its own, and that reader pays the surcharge.
+//             The read stops when the page is full (log-pages.ts).
 //
 // A new reader has no position, and may name its first block with `from`. The node turns that block into a position.
 // The oldest and the newest block of a node that is still fetching are accidents, so that node answers 503.
@@ -17,38 +19,33 @@
 // Example: 1,000 readers wait after block 7. Block 8 has only a no-op, so they go on waiting. Block 9 has a
 // payment. The first reader makes the page, and the others get the same bytes.
 
-import { type DeliveredBlock, type DeliveredTransaction, transactionsAfter } from '../../client/follow/delivery.ts';
-import {
-  isPositionInBlock,
-  parsePosition,
-  positionFormatter,
-  type ReaderPosition,
-  START,
-} from '../../client/position.ts';
-import { toBase64 } from '../../crypto/base64.ts';
+import { parsePosition, positionFormatter, type ReaderPosition, START } from '../../client/position.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import { asHeight, type JsonOf } from '../../protocol/base/types.ts';
-import { isBlockMissing, nextStoredHeight } from '../../protocol/chain/gaps.ts';
+import { nextStoredHeight } from '../../protocol/chain/gaps.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { yieldToEventLoop } from '../access/budget.ts';
 import type { TokenHolder } from '../access/tokens.ts';
 import type { RefusalFinality } from '../gateway/finality.ts';
 import type { LogReader } from '../gateway/log-reader.ts';
 import type { FrameCache } from '../gateway/recent-blocks.ts';
 import type { ReplicaPort } from '../ports.ts';
 import type { ProblemCode } from '../shared/problem-codes.ts';
-import { type LogMark, markInBlock, type ReaderLags, type ReaderProgress } from '../telemetry/reader-lag.ts';
+import { SizedCache } from '../shared/sized-cache.ts';
+import type { ReaderLags, ReaderProgress } from '../telemetry/reader-lag.ts';
 import { SERVED } from '../telemetry/service-meter.ts';
 import { type Exchange, isProblem, type Reply } from './exchange.ts';
 import type { HeightWaits } from './height-waits.ts';
+import { LogPages } from './log-pages.ts';
+import { PAGE, PageDraft, type RenderedBlocks } from './page-draft.ts';
 import { parameters, parseInteger } from './parameters.ts';
 import { httpProblem, missingBlockProblem, type Problem, standardProblem } from './problem.ts';
 import type { delivery } from './schemas.ts';
 
-const PAGE = { bytesMax: 512 << 10, blocksMax: 256 } as const;
 /** So many pages are shared, each until the next block or for this time. So `current` is never older. */
 const SHARED = { pagesMax: 16, ms: 100 } as const;
+/** For the JSON of the newest blocks. */
+const RENDERED_BYTES_MAX = 4 << 20;
 /** No event says that a decided block has reached the log, so a reader that needs the block looks again this often. */
 const WRITE_MS = 50;
 export const NO_LOG = httpProblem('position-pruned', 'an auxiliary keeps no log; ask another node');
@@ -59,12 +56,6 @@ interface Page {
   /** `ahead`: the node has later blocks. `level`: it has none. Both mean that the page is empty. */
   readonly state: 'filled' | 'ahead' | 'level';
   readonly progress: ReaderProgress;
-}
-
-interface PageRequest {
-  readonly after: string;
-  readonly position: ReaderPosition;
-  readonly limit: number;
 }
 
 export interface DeliverRouteParts {
@@ -83,6 +74,8 @@ export interface DeliverRouteParts {
 
 export class DeliverRoute {
   readonly #parts: DeliverRouteParts;
+  readonly #logPages: LogPages;
+  readonly #renderedBlocks: RenderedBlocks = new SizedCache(RENDERED_BYTES_MAX);
   /** Each function wakes one reader. */
   readonly #waitingReaders = new Set<() => void>();
   #shared: { readonly pages: BoundedCache<Page | Problem>; readonly isReady: boolean } | null = null;
@@ -90,6 +83,7 @@ export class DeliverRoute {
 
   constructor(parts: DeliverRouteParts) {
     this.#parts = parts;
+    this.#logPages = new LogPages(parts.reader);
     parts.replica.subscribe({ onDecided: () => this.#wakeAllReaders() });
   }
 
@@ -218,66 +212,40 @@ export class DeliverRoute {
     if (typeof position === 'string') return standardProblem(position, { field: 'after' });
     if (isAuxiliary(replica)) return NO_LOG;
 
-    const wanted = { after, position, limit };
+    const draft = new PageDraft(position, limit);
     const range = { from: asHeight(Math.max(1, position.height)), to: replica.head().height };
     const cached =
       range.from > range.to ? [] : recent.getRange({ ...PAGE, ...range, bytesMax: Number.POSITIVE_INFINITY });
     // After a state transfer, the cache ends below the head.
     const isWhole = cached !== undefined && range.from + cached.length > range.to;
-    if (!isWhole) return exchange.account.runExclusive(() => this.#readPageFromLog(wanted, exchange));
+    if (!isWhole) return exchange.account.runExclusive(() => this.#readPageFromLog(after, draft, exchange));
 
-    const blocks = cached.map(({ block }) => block);
-    const page = this.#buildPage(wanted, blocks, exchange);
+    for (const { block } of cached) draft.addBlock(block, this.#renderedBlocks);
+    const page = this.#finishPage(after, draft, exchange);
     this.#pageCache.pages.set(key, page);
     return page;
   }
 
-  /** Makes a page from the log. */
-  async #readPageFromLog(wanted: PageRequest, exchange: Exchange): Promise<Page | Problem> {
-    const { reader } = this.#parts;
-    const { height, count } = wanted.position;
-    const { account } = exchange;
-
-    // If the position's block is used up, its body must not fill the page's room.
-    const own =
-      height === 0 ? [] : await reader.readDecodedBlocks({ ...PAGE, from: height, to: height, headersOnly: true });
-    const isUsedUp = height === 0 || own[0]?.header.transactionCount === count;
-    const from = asHeight(isUsedUp ? height + 1 : height);
-    const blocks =
-      from > reader.durableHeight()
-        ? []
-        : await reader.readDecodedBlocks({ ...PAGE, from, to: reader.durableHeight() });
-
-    const { lookup, frame, byte } = account.prices;
-    account.surcharge(blocks.reduce((sum, { header }) => sum + frame / 4 + 2 * header.payloadBytes * byte, lookup));
-    if (blocks.length === 0 && isBlockMissing(reader.extent, from))
-      return missingBlockProblem('position-pruned', reader.extent, from, 'after');
-
-    await yieldToEventLoop();
-    return this.#buildPage(wanted, isUsedUp ? [...own, ...blocks] : blocks, exchange);
+  async #readPageFromLog(after: string, draft: PageDraft, exchange: Exchange): Promise<Page | Problem> {
+    const missingHeight = await this.#logPages.fillPage(draft, exchange.account);
+    if (missingHeight === null) return this.#finishPage(after, draft, exchange);
+    return missingBlockProblem('position-pruned', this.#parts.reader.extent, missingHeight, 'after');
   }
 
-  /** Returns the page from consecutive blocks, of which the first is the position's own. */
-  #buildPage(
-    { after, position, limit }: PageRequest,
-    blocks: readonly DeliveredBlock[],
-    { account }: Exchange,
-  ): Page | Problem {
-    if (position.height > 0 && blocks[0] !== undefined && !isPositionInBlock(position, blocks[0]))
-      return foreignPositionProblem(position, this.#parts.replica, 'after');
-
-    const { transactions, first, next = after } = collectPageTransactions(position, limit, blocks);
-    account.charge(transactions.length * account.prices.transaction);
+  /** Returns the answer for a draft that has all its blocks. */
+  #finishPage(after: string, draft: PageDraft, { account }: Exchange): Page | Problem {
+    const { position, transactionCount, firstMark, next = after } = draft;
+    if (draft.isForeign) return foreignPositionProblem(position, this.#parts.replica, 'after');
+    account.charge(transactionCount * account.prices.transaction);
 
     const head = this.#parts.replica.head().height;
-    const reached = blocks.at(-1)?.header.height ?? Math.max(0, position.height - 1);
-    const isFilled = transactions.length > 0;
+    const reached = draft.lastBlock?.header.height ?? Math.max(0, position.height - 1);
+    const isFilled = transactionCount > 0;
     const current = this.#pageCache.isReady && position.height <= head && (isFilled || reached >= head);
 
-    const text = `{"transactions":[${transactions.join()}],"next":"${next}","current":${current},"head":${head}}\n`;
-    const reply = { status: 200, contentType: 'application/json', body: Buffer.from(text, 'latin1') };
+    const reply = { status: 200, contentType: 'application/json', body: draft.toJson({ next, current, head }) };
     const emptyState = reached < head ? 'ahead' : 'level';
-    const progress = first ? { oldestUnread: first } : { emptyThrough: reached };
+    const progress = firstMark ? { oldestUnread: firstMark } : { emptyThrough: reached };
     return { reply, next, state: isFilled ? 'filled' : emptyState, progress };
   }
 }
@@ -301,27 +269,3 @@ function asStartProblem(refusal: Problem, query: Exchange['query']): Problem {
  */
 export const foreignPositionProblem = ({ epoch }: ReaderPosition, { document }: ReplicaPort, field: string): Problem =>
   standardProblem('position-foreign', { field, ...(epoch > document.epoch && { basis: 'chain' }) });
-
-/** Returns a transaction as JSON. No field can need an escape, and `JSON.stringify` would search all data for one. */
-const transactionJson = ({ position, height, time, submitter, data }: DeliveredTransaction): string =>
-  `{"position":"${position}","height":${height},"time":${time},"submitter":"${submitter}","data":"${toBase64(data)}"}`;
-
-/**
- * Returns the transactions of a page as JSON, the mark of the first one, and the page's last position.
- * Without blocks there is no such position.
- */
-function collectPageTransactions(position: ReaderPosition, limit: number, blocks: readonly DeliveredBlock[]) {
-  const transactions = [];
-  let bytes = 0;
-  let first: LogMark | undefined;
-  for (const block of blocks)
-    for (const each of transactionsAfter(position, block)) {
-      first ??= markInBlock(block.header, each.height === position.height ? position.count : 0);
-      transactions.push(transactionJson(each));
-      bytes += each.data.length;
-      if (transactions.length >= limit || bytes >= PAGE.bytesMax) return { transactions, first, next: each.position };
-    }
-
-  const last = blocks.at(-1);
-  return { transactions, first, next: last && positionFormatter(last)(last.header.transactionCount) };
-}
