@@ -27,11 +27,14 @@
 //
 // `npm run docs` generates docs/reference/commands.md from the tree that `buildProgram` returns.
 
-import { Command, type CommandUnknownOpts } from 'commander';
+import { Command, CommanderError, type CommandUnknownOpts } from 'commander';
 import { describeBuild, formats, version } from '../daemon/process/version.ts';
 import { completionCommand, printCompletions } from './shared/completion.ts';
-import { EXIT, usageError } from './shared/errors.ts';
-import { installPipeHandling, printError, ReaderGone } from './shared/output.ts';
+import { EXIT } from './shared/exit-codes.ts';
+import { installPipeHandling, ReaderGone } from './shared/output.ts';
+
+/** That module loads the errors of the whole program, which takes longer than printing the help or the version. */
+const loadErrors = () => import('./shared/errors.ts');
 
 /** Commands by name. Loading all of them takes longer than most commands do. `next` is the argument after the name. */
 type Loaders = Record<string, (next?: string) => Promise<CommandUnknownOpts>>;
@@ -115,7 +118,7 @@ export const run = (args: readonly string[]): Promise<number> =>
     // Node has replaced the invalid bytes already, so two different arguments may look the same here (EXACT-1).
     const damaged = args.findIndex((arg) => arg.includes('\uFFFD'));
     if (damaged >= 0)
-      throw usageError(
+      throw (await loadErrors()).usageError(
         `argument ${damaged + 1} is not UTF-8`,
         'Use UTF-8. To submit other bytes, give --file or --hex.',
       );
@@ -139,7 +142,11 @@ async function runAndReportErrors(work: () => Promise<unknown>): Promise<number>
   } catch (error) {
     // `synod follow | head`: the reader has finished.
     if (error instanceof ReaderGone) return EXIT.ok;
-    return printError(error);
+
+    // Commander throws after it has printed the help or the version. Help in place of a missing command is a mistake.
+    if (error instanceof CommanderError && error.exitCode === 0) return EXIT.ok;
+    if (error instanceof CommanderError && error.code === 'commander.help') return EXIT.usage;
+    return (await loadErrors()).printError(error);
   }
 }
 

@@ -15,12 +15,12 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { jsonForDisplay } from '../../crypto/exact-text.ts';
 import { isWellFormed } from '../../crypto/utf8.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
-import { EXIT, explainError, usageError } from '../shared/errors.ts';
+import { EXIT, explainError, printError, usageError } from '../shared/errors.ts';
 import { InputError, parseJsonText, readBoundedFile, readTextFile, tryReadJsonFile } from '../shared/input-files.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefaultTarget, networkCommand, readNetwork } from '../shared/network.ts';
 import { type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
-import { commandLine, printError, printNotice, ReaderGone, writeJson, writeLine } from '../shared/output.ts';
+import { commandLine, printNotice, ReaderGone, writeJson, writeLine } from '../shared/output.ts';
 import { type OutputKind, PRIVATE, planOutput } from '../shared/output-files.ts';
 import { fetchStatus, resolveNodeAddress } from '../shared/replica-http.ts';
 import {

@@ -38,7 +38,7 @@ import { CommandError, usageError } from '../shared/errors.ts';
 import { nodeArgument, readNodeConfig } from '../shared/network.ts';
 import { CONFIG_FILE } from '../shared/network-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
-import { ReaderGone, writeLine } from '../shared/output.ts';
+import { OutputError, ReaderGone, writeLine } from '../shared/output.ts';
 import { integerParser } from '../shared/values.ts';
 import { listRecordingSegments, type Recording, readRecording } from './recordings.ts';
 
@@ -163,7 +163,7 @@ class ReplayRun {
     try {
       return await this.#replaySteps(recording);
     } catch (error) {
-      if (error instanceof CommandError || error instanceof ReaderGone) throw error;
+      if (error instanceof CommandError || error instanceof OutputError || error instanceof ReaderGone) throw error;
       // A state with the right fields may still hold invalid values.
       // replay/replay.ts handles errors in the core's steps.
       throw new CommandError({

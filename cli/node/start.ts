@@ -21,7 +21,7 @@ import { describeProcessEvent, isShutdownSignal, onSignals } from '../../daemon/
 import { createLogger, reloadLogLevel } from '../../daemon/telemetry/logging.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
-import { appMissingError, EXIT, unwrapOrThrow, usageError } from '../shared/errors.ts';
+import { appMissingError, EXIT, printError, unwrapOrThrow, usageError } from '../shared/errors.ts';
 import { saveLastError } from '../shared/last-error.ts';
 import {
   announceDefaultTarget,
@@ -31,7 +31,6 @@ import {
 } from '../shared/network.ts';
 import { CONFIG_FILE } from '../shared/network-files.ts';
 import { collectValues } from '../shared/options.ts';
-import { printError } from '../shared/output.ts';
 
 interface Options {
   readonly app?: string;

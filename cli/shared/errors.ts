@@ -1,5 +1,5 @@
 // The one place that turns an error into a message for the user and an exit code. Commands throw, and program.ts calls
-// `explainError`. The message has this form:
+// `printError`. The message has this form:
 //
 //   synod: the application ledger.js does not exist [app-missing]
 //     Give the path of its JavaScript module; ...
@@ -32,23 +32,10 @@ import { InputError } from '../../keys/text-file.ts';
 import { printableUpTo } from '../../protocol/base/printable.ts';
 import { classifySystemError, describeSystemError, type SystemErrorKind } from '../../protocol/base/system-error.ts';
 import { isVolumeFull, StorageError, type StorageErrorCode, storageSentences } from '../../storage/errors.ts';
+import { EXIT, type ExitCode } from './exit-codes.ts';
+import { OutputError, printEscapedText } from './output.ts';
 
-/** The exit codes of all commands. docs/reference/errors.md says what each one means. */
-export const EXIT = {
-  ok: 0,
-  failure: 1,
-  usage: 2,
-  notProved: 3,
-  unreachable: 4,
-  guilty: 5,
-  tooFew: 6,
-  never: 7,
-  open: 8,
-  blocksLost: 9,
-  interrupted: 130,
-} as const;
-
-export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
+export { EXIT, type ExitCode };
 
 const { failure, usage, notProved, unreachable, interrupted } = EXIT;
 
@@ -433,6 +420,13 @@ const clientAdvice: Readonly<Partial<Record<ClientErrorCode, string>>> = {
 /** A message may quote a file or a peer, so only this function decides where a line ends. */
 const joinLines = (lines: readonly string[]): string => lines.map((line) => `${escapeControls(line)}\n`).join('');
 
+/** Prints an error with its code and its remedy to standard error. Returns the exit code for that error. */
+export function printError(error: unknown): number {
+  const { text, exit } = explainError(error);
+  printEscapedText(text);
+  return exit;
+}
+
 /** Returns the text for standard error, and the exit code. */
 export function explainError(error: unknown): { readonly text: string; readonly exit: number } {
   const formatError = (sentence: string, code: string, exit: number, remedy: Remedy = '') => ({
@@ -481,12 +475,10 @@ export function explainError(error: unknown): { readonly text: string; readonly 
       clientAdvice[error.code],
     );
 
-  if (error instanceof CommanderError) {
-    // Help and version are already printed.
-    if (error.exitCode === 0) return { text: '', exit: EXIT.ok };
-    if (error.code === 'commander.help') return { text: '', exit: usage };
+  if (error instanceof CommanderError)
     return explainError(usageError(error.message.replace(/^error: /, '').replaceAll('\n', ' ')));
-  }
+  if (error instanceof OutputError)
+    return formatError(error.message, 'output', failure, 'Check the disk of that file, and its free space.');
 
   if (isSystemError(error)) {
     const isOfNetwork = 'address' in error || 'hostname' in error;

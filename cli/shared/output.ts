@@ -15,7 +15,6 @@ import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { fstatSync, ftruncateSync, writeSync } from 'node:fs';
 import { escapeControls, jsonForDisplay } from '../../crypto/exact-text.ts';
-import { CommandError, explainError } from './errors.ts';
 
 export { commandLine, quoteWord } from '../../protocol/base/command-line.ts';
 
@@ -36,6 +35,11 @@ export class ReaderGone extends Error {
   override readonly name = 'ReaderGone';
 }
 
+/** Thrown when a write to standard output has failed for any other reason, such as a full disk. */
+export class OutputError extends Error {
+  override readonly name = 'OutputError';
+}
+
 let stdoutError: Error | undefined;
 
 /**
@@ -48,10 +52,7 @@ export function installPipeHandling(): void {
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     // EPIPE means that the reader has closed the pipe, and EIO that the terminal has closed.
     const isGone = error.code === 'EPIPE' || (error.code === 'EIO' && process.stdout.isTTY);
-    const sentence = `standard output failed: ${error.message}`;
-    stdoutError ??= isGone
-      ? new ReaderGone()
-      : new CommandError({ code: 'output', sentence, remedy: 'Check the disk of that file, and its free space.' });
+    stdoutError ??= isGone ? new ReaderGone() : new OutputError(`standard output failed: ${error.message}`);
     if (!isGone) process.exitCode = 1;
   });
 
@@ -76,9 +77,7 @@ function appendOrRollBack(bytes: Uint8Array): Error | null {
   }
 }
 
-/**
- * Resolves when the reader can take more. Throws ReaderGone once it has left, or `CommandError` if the write failed.
- */
+/** Resolves when the reader can take more. Throws ReaderGone once it has left, or OutputError if the write failed. */
 async function writeStdout(text: string): Promise<void> {
   // `drain` never comes when the pipe breaks; `error` does, and `once` rejects on it.
   if (stdoutError === undefined && !process.stdout.write(text))
@@ -103,11 +102,9 @@ export function printNotice(lines: Lines): void {
   process.stderr.write(renderLines(lines));
 }
 
-/** Prints an error with its code and its remedy to standard error. Returns the exit code for that error. */
-export function printError(error: unknown): number {
-  const { text, exit } = explainError(error);
+/** Writes whole lines to standard error. The caller has escaped their control characters. */
+export function printEscapedText(text: string): void {
   process.stderr.write(text);
-  return exit;
 }
 
 export type Palette = ReturnType<typeof paletteFor>;
