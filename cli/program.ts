@@ -25,10 +25,12 @@
 // the first argument names that command. If the receipt is invalid, the command throws a CommandError. `run` then
 // prints `synod: not proved: a.receipt: ... [code]` and a remedy, and returns the exit code 3.
 //
+// The help and the completion load no command at all (outline.ts).
 // `npm run docs` generates docs/reference/commands.md from the tree that `buildProgram` returns.
 
 import { Command, CommanderError, type CommandUnknownOpts } from 'commander';
 import { describeBuild, formats, version } from '../daemon/process/version.ts';
+import { asksForHelp, commandFromOutline, readOutlines } from './outline.ts';
 import { completionCommand, printCompletions } from './shared/completion.ts';
 import { EXIT } from './shared/exit-codes.ts';
 import { installPipeHandling, ReaderGone } from './shared/output.ts';
@@ -123,11 +125,17 @@ export const run = (args: readonly string[]): Promise<number> =>
         'Use UTF-8. To submit other bytes, give --file or --hex.',
       );
 
-    // `synod complete -- ARGUMENTS`: the last argument may be half a command's name.
-    if (args[0] === 'complete')
-      await printCompletions(await buildProgram(args.length > 3 ? args[2] : undefined), args.slice(2));
-    else await (await buildProgram(args[0], args[1])).parseAsync(args, { from: 'user' });
+    const program = await buildProgramFor(args);
+    if (args[0] === 'complete') await printCompletions(program, args.slice(2));
+    else await program.parseAsync(args, { from: 'user' });
   });
+
+/** Returns the program with as few loaded commands as these arguments allow. */
+async function buildProgramFor(args: readonly string[]): Promise<Command> {
+  const outlines = readOutlines();
+  const isOutlineEnough = outlines !== undefined && (args[0] === 'complete' || asksForHelp(args, outlines));
+  return isOutlineEnough ? assembleProgram(outlines.map(commandFromOutline)) : buildProgram(args[0], args[1]);
+}
 
 /** Runs another program's command on this process's arguments, with the errors and exit codes of `synod`. */
 export const runCommand = (command: CommandUnknownOpts): Promise<number> =>
@@ -152,6 +160,19 @@ async function runAndReportErrors(work: () => Promise<unknown>): Promise<number>
 
 /** If the first argument names a command, only that command is loaded. */
 export async function buildProgram(first?: string, next?: string): Promise<Command> {
+  const known = Object.entries(groups).flatMap(([heading, loaders]) =>
+    Object.entries(loaders).map(([name, load]) => ({ heading, name, load })),
+  );
+  const named = known.filter(({ name }) => name === first);
+  const commands = await Promise.all(
+    (named.length > 0 || first === '--version' || first === '-V' ? named : known).map(async ({ heading, load }) =>
+      (await load(next)).helpGroup(heading),
+    ),
+  );
+  return assembleProgram(commands);
+}
+
+function assembleProgram(commands: readonly CommandUnknownOpts[]): Command {
   const all = new Command('synod')
     .description(
       'A replicated log that stays correct while fewer than a third of its servers crash or lie, with proofs that ' +
@@ -185,16 +206,6 @@ Exit codes:
   8    \`ledger\` has no proved outcome: the transaction may have an effect.
   130  A signal interrupted the command.`,
     );
-
-  const known = Object.entries(groups).flatMap(([heading, loaders]) =>
-    Object.entries(loaders).map(([name, load]) => ({ heading, name, load })),
-  );
-  const named = known.filter(({ name }) => name === first);
-  const commands = await Promise.all(
-    (named.length > 0 || first === '--version' || first === '-V' ? named : known).map(async ({ heading, load }) =>
-      (await load(next)).helpGroup(heading),
-    ),
-  );
 
   for (const command of commands) all.addCommand(command);
   all.commandsGroup('Help:').helpCommand(true);

@@ -55,6 +55,7 @@ try {
       'README.md',
       'CHANGELOG.md',
       'SECURITY.md',
+      'dist/cli/outline.json',
       'dist/playground.html',
       'dist/incident.html',
       ...['dist/commit'].filter(existsSync),

@@ -128,6 +128,7 @@ function build() {
     rmSync(`${path}.map`, { force: true });
     rmSync(path.replace(/\.js$/, '.d.ts'), { force: true });
   }
+  outputs.add(join(root, 'dist', 'cli', 'outline.json'));
   const complete = [...outputs].every((path) => existsSync(path));
   const built = timeOf(builtStamp);
   const inputs = [
@@ -149,6 +150,7 @@ function build() {
   run(compiler, ['-p', 'client'], 'the compiler');
   run([process.execPath], [join(root, 'daemon/web-ui/build.mjs')], 'the bundler');
   if (hasLab) run([process.execPath], [join(root, 'lab/build.mjs')], 'the bundler');
+  run([process.execPath], [join(root, 'dist/cli/write-outline.js')], 'the outline of the commands');
   makeCommandsExecutable();
   // Date the stamp at the start of the build, so that files edited meanwhile count as newer.
   writeFileSync(builtStamp, `built by tools/setup.mjs with Node ${process.versions.node}\n`);

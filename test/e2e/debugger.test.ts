@@ -65,7 +65,7 @@ async function setBreakpoint(t: Test, port: number, source: string, text: string
 
 t.test('a command stops at a breakpoint', async (t) => {
   const port = await findFreePortRange('127.0.0.1', 1);
-  const command = runWithNodeOption(t, `--inspect-brk=${port}`, ['verify', '--help']);
+  const command = runWithNodeOption(t, `--inspect-brk=${port}`, ['verify', '--json', '--help']);
 
   const waitForHit = await setBreakpoint(t, port, 'cli/audit/verify.ts', 'define()');
 

@@ -19,7 +19,7 @@ t.test('without apps/ and lab/, the daemon builds, and passes its demo', async (
   symlinkSync(projectPath('node_modules'), join(cwd, 'node_modules'));
   t.has(await synod(['--build-only'], { main: 'tools/setup.mjs', cwd }), { code: 0, stdout: '' });
   const alone = (...args: string[]) => synod(args, { main: 'dist/cli/main.js', cwd });
-  t.match(await alone('--help'), { code: 0 }, 'every command loads');
+  t.match(await alone('--help'), { code: 0 }, 'the build has loaded every command for the outline');
   t.match(await alone('demo', '--once'), { code: 0, stdout: /all checks passed/ });
   t.match(await alone('dev', '--app', 'evm'), { stderr: /\[driver-unusable\]/ });
 });

@@ -20,6 +20,7 @@ const rules: readonly Rule[] = [
     planted: "const text = readFileSync(file, 'utf8');",
     allowed: {
       'cli/shared/input-files.ts': 'it is the reader',
+      'cli/outline.ts': 'it reads a file of the build',
       'cli/app/watched.ts': "it runs in the application's process, and has only its own trace",
     },
   },
@@ -28,6 +29,7 @@ const rules: readonly Rule[] = [
     pattern: /\bJSON\.parse\(/,
     planted: 'const config = JSON.parse(text);',
     allowed: {
+      'cli/outline.ts': 'it parses a file of the build',
       'cli/app/watched.ts': 'it parses its own trace',
       'cli/shared/replica-http.ts': "it parses a node's answers",
       'cli/shared/cluster.ts': "it parses a replica's log",
@@ -45,6 +47,7 @@ const rules: readonly Rule[] = [
     planted: 'writeFileSync(options.out, text);',
     allowed: {
       'cli/shared/output-files.ts': 'it is the writer',
+      'cli/write-outline.ts': 'it is a step of the build',
       'cli/app/watched.ts': "it runs in the application's process, and has only its own trace",
       'cli/node/doctor/host.ts': 'it times synced writes to a file without a name',
       'cli/node/backup-log.ts': "it streams a live log into a backup's new folder",

@@ -17,7 +17,8 @@ t.test('setup installs nothing through a linked node_modules, but builds with it
     'package.json': '{}',
     'npm-cli.js': 'console.log("npm ran"); process.exitCode = 1;',
     daemon: { 'web-ui': { 'build.mjs': '' } },
-    dist: {},
+    cli: { 'write-outline.ts': '' },
+    dist: { cli: { 'write-outline.js': '' } },
     shared: { typescript: { bin: { tsc: '' } } },
     node_modules: t.fixture('symlink', 'shared'),
   });
@@ -36,7 +37,8 @@ t.test('setup makes the command executable, without the help of npx', async (t) 
     'tsconfig.json': '{}',
     'package.json': '{ "bin": { "synod": "dist/main" } }',
     daemon: { 'web-ui': { 'build.mjs': '' } },
-    dist: { main: '#!/bin/sh\necho ran' },
+    cli: { 'write-outline.ts': '' },
+    dist: { main: '#!/bin/sh\necho ran', cli: { 'write-outline.js': '' } },
     node_modules: { typescript: { bin: { tsc: '' } } },
   });
   const runCommand = () => spawnSync(join(cwd, 'dist/main'), { encoding: 'utf8' });
