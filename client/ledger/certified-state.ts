@@ -23,7 +23,7 @@
 // 123, with the statements of three of four members. Anybody with the genesis document can check that answer offline.
 
 import type * as z from 'zod/mini';
-import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { quorumsOf, type Trust } from '../../protocol/base/modes.ts';
 import { asHash } from '../../protocol/base/types.ts';
@@ -58,8 +58,10 @@ export interface KnownHistory {
   /**
    * Epoch proofs that the verifier knows, such as `client.epochs.proofs`.
    * Keys of the epochs that they end certify nothing.
+   *
+   * Experimental: `client.epochs` itself, whose proofs are not verified again. The call does not change that object.
    */
-  readonly epochs?: readonly Bytes[];
+  readonly epochs?: readonly Bytes[] | EpochChain;
   /** Hashes of the accepted recoveries. [REC-49] A client takes answers only from a chain that has them all. */
   readonly recoveries?: readonly Bytes[];
 }
@@ -67,6 +69,12 @@ export interface KnownHistory {
 /** Returns the epochs that a verifier knows before it has asked any node. */
 export function chainOf(document: Bytes, { epochs = [], recoveries = [] }: KnownHistory): EpochChain {
   const genesis = readGenesis(native, document);
+  if (epochs instanceof EpochChain) {
+    if (!equalBytes(epochs.last.chainId, genesis.chainId))
+      throw new ClientError('option-invalid', { option: 'epochs' });
+    return epochs.accepting(recoveries.map(asHash)).copy();
+  }
+
   const chain = new EpochChain({ genesis: { ...genesis, recoveries: recoveries.map(asHash) }, crypto: native });
   throwIfEpochsRefused(addEpochProofsInOrder(chain, epochs));
   return chain;
