@@ -1,10 +1,13 @@
-// `synod verify`: checks a proof of any kind against the genesis document, as a light client does.
+// `synod verify`: checks proofs of any kind against the genesis document, as a light client does.
 // client/proofs/verify-proof.ts recognises the kind, verifies the proof, and says what was proved.
 //
 // The command trusts only the genesis document and the hashes of accepted recoveries. So it never takes the genesis
 // document from the current folder by default, which the sender of the file may have filled. Only `--renew` uses the
 // network. The epochs come from `--epochs` and from the named folder. If neither has any, the command says what it has
 // assumed.
+//
+// Several files share the loaded epochs, and a cache of valid signatures. The epochs that one file proves do not count
+// for the next, so each file gets the verdict that it would get alone. verdicts.ts prints those verdicts.
 //
 // Example: an outcome was signed in epoch 0, and `--epochs` shows that one of its three signers has left. The old key
 // may have leaked since, so the proof is refused. `--renew` fetches the outcome with the present members' signatures.
@@ -13,16 +16,19 @@ import { existsSync, statSync } from 'node:fs';
 import { z } from 'zod';
 import { NO_CLAIM, sharedProofSchema } from '../../client/app-forms.ts';
 import { ClientError } from '../../client/errors.ts';
-import { withAcceptedRecoveries } from '../../client/genesis.ts';
+import { addEpochProofsInOrder, withAcceptedRecoveries } from '../../client/genesis.ts';
 import { tryParseJsonAs } from '../../client/json.ts';
+import { throwIfEpochsRefused } from '../../client/ledger/certified-state.ts';
 import { renewProof } from '../../client/proofs/renew-proof.ts';
 import { splitSharedProof } from '../../client/proofs/shared-proof.ts';
 import { type ProvenFacts, peekFirstBytes, verifyProof } from '../../client/proofs/verify-proof.ts';
 import { readAllUpTo } from '../../client/read-whole.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { jsonForDisplay } from '../../crypto/exact-text.ts';
+import { native } from '../../crypto/native.ts';
 import { decodeTextFile, tooLargeError } from '../../keys/text-file.ts';
 import { isProofTooLarge, JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
+import { EpochChain, SeenSignatures } from '../../protocol/verify/verify.ts';
 import { loadReaderKey, readerCommand, resolveMemberUrl, withClient } from '../shared/clients.ts';
 import { listNodeData, loadKnownEpochs } from '../shared/epochs-file.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
@@ -40,26 +46,34 @@ import { overwriteOption, PRIVATE, planOutput, updateFile } from '../shared/outp
 import { chainDataMode, JSON_PROOF } from '../shared/proof-file.ts';
 import { decodeSavedTransaction, SAVED_TRANSACTION_BYTES_MAX } from '../shared/saved-transaction.ts';
 import { looksLikeHash, parseHash, parseOrThrow } from '../shared/values.ts';
+import { printVerdicts, type Verdict } from './verdicts.ts';
+
+/** About 6 MiB. The certificates of the latest 5,000 blocks of four members fit. */
+const SEEN_SIGNATURES_MAX = 16_384;
 
 const define = () =>
   readerCommand('verify')
-    .summary('verify a receipt or another proof offline')
+    .summary('verify receipts or other proofs offline')
     .description(
-      'Verify a proof offline, against the genesis file that --network names, and the epochs that the nodes in ' +
-        'that folder know. The exit code is 3 if the proof is invalid.',
+      'Verify proofs offline, against the genesis file that --network names, and the epochs that the nodes in ' +
+        'that folder know. The exit code is 3 if a proof is invalid. With several files, each gets its own verdict, ' +
+        'and the exit code is 0 only if all are proved.',
     )
     .argument(
-      '<file>',
-      'the proof: a receipt from `synod submit --receipt`, blocks from `synod audit export`, a file from `synod ' +
+      '<file...>',
+      'a proof: a receipt from `synod submit --receipt`, blocks from `synod audit export`, a file from `synod ' +
         "audit evidence --out`, a block, a checkpoint, a file of epochs, or a proof of an application's result or state " +
         'from the SDK, the HTTP API or the block explorer',
     )
     .option(
       '--transaction <hash|file>',
       'refuse a proof that is not about this transaction; give its SHA-256 in hex, a file with its bytes, or ' +
-        'the file from `synod ledger send --save`',
+        'the file from `synod ledger send --save`; for one proof only',
     )
-    .option('--extract <file>', "verify only the proof inside a node's answer, and save that proof to this new file")
+    .option(
+      '--extract <file>',
+      "verify only the proof inside a node's answer, and save that proof to this new file; for one answer only",
+    )
     .addOption(overwriteOption(JSON_PROOF))
     .option(
       '--renew',
@@ -74,7 +88,7 @@ const define = () =>
         'for several; only --epochs with that recovery rules out an earlier proof that the recovery has dropped',
       (text: string, before: readonly string[] = []): readonly string[] => [...before, toHex(parseHash(text))],
     )
-    .option('--json', 'print JSON')
+    .option('--json', 'print JSON; with several files, one line for each')
     .addHelpText(
       'after',
       `
@@ -87,6 +101,7 @@ its signers are in force. After that, renew it with --renew. A genesis file alon
 Examples:
   $ synod verify hello.receipt --network net/genesis.json
   $ synod verify hello.receipt --network net/genesis.json --epochs net.epochs
+  $ synod verify receipts/*.receipt --network net/genesis.json --json
   $ synod verify payment.proof --network net/genesis.json --transaction payment.bin
   $ synod verify hello.receipt --network net --renew
   $ synod verify net.chain --network net/genesis.json --json
@@ -95,27 +110,111 @@ Examples:
 
 type Options = OptionsOf<typeof define>;
 
-export const verifyCommand = () => define().action(verifyProofFile);
+export const verifyCommand = () => define().action(verifyFiles);
 
 /** The text of a proof, or the stream of a binary one. */
 type ProofContent = string | AsyncIterable<Bytes>;
 
-async function verifyProofFile(file: string, options: Options): Promise<void> {
-  const trusted = findTrustedFiles(options);
-  const genesis = withAcceptedRecoveries(trusted.genesis, options.recovery);
+type TrustedFiles = ReturnType<typeof findTrustedFiles>;
+
+/** All that the files of one call are verified against. */
+interface Basis {
+  readonly trusted: TrustedFiles;
+  readonly epochs: EpochChain;
+  /** False if no file and no node could have shown a reconfiguration. */
+  readonly knowsEpochs: boolean;
+  /** Present with `--renew`. Returns a proof of the same fact that counts now. */
+  readonly renew?: (proof: string) => Promise<string>;
+}
+
+/** The options that are about one file. */
+interface SingleFileOptions {
+  readonly transaction?: string | Bytes | undefined;
+  readonly extracted?: ReturnType<typeof planOutput>;
+}
+
+async function verifyFiles(files: readonly string[], options: Options): Promise<void> {
+  const found = findTrustedFiles(options);
+  const trusted = { ...found, genesis: withAcceptedRecoveries(found.genesis, options.recovery) };
+  if (files.length === 1) return verifyOneFile(files[0]!, trusted, options);
+
+  for (const name of ['transaction', 'extract'] as const)
+    if (options[name] !== undefined)
+      throw usageError(
+        `--${name} is for one file, but ${files.length} files are given`,
+        'Run the command once for each file.',
+      );
+
+  process.exitCode = await withBasis(trusted, options, (basis) => {
+    const verifyFile = async (file: string): Promise<Verdict> => {
+      if (options.renew) requireRegularFile(file);
+      return withProof(file, (proof) => verifyAndSave(file, proof, basis, {}));
+    };
+    return printVerdicts(files, verifyFile, options);
+  });
+}
+
+async function verifyOneFile(file: string, trusted: TrustedFiles, options: Options): Promise<void> {
   const transaction = options.transaction === undefined ? undefined : readExpectedTransaction(options.transaction);
   const extracted = planOutput('--extract', options.extract, { kind: JSON_PROOF, overwrite: options.overwrite });
-  if (options.renew && extracted === undefined && !statSync(file).isFile())
+  if (options.renew && extracted === undefined) requireRegularFile(file);
+
+  const { fields, lines } = await withProof(file, (content) => {
+    // A mistake in the file shows before the command asks for a passphrase or goes online.
+    if (options.renew) requireJsonProof(content);
+    const proof = extracted === undefined ? content : extractProof(requireJsonProof(content));
+    return withBasis(trusted, options, (basis) => verifyAndSave(file, proof, basis, { transaction, extracted }));
+  });
+  await (options.json ? writeJson({ valid: true, ...fields }) : writeLine(lines));
+}
+
+function requireRegularFile(file: string): void {
+  if (!statSync(file).isFile())
     throw usageError(`--renew cannot replace ${file}, which is not a regular file`, 'Add --extract NEW-FILE.');
+}
 
-  let proof = await readProof(file).catch(throwAsMalformed(file));
-  if (extracted !== undefined) proof = extractProof(requireJsonProof(proof));
-  const renewal = options.renew && (await fetchRenewedProof(requireJsonProof(proof), options));
-  proof = renewal?.proof ?? proof;
+/** Runs `work` with the epochs of the local files, or with `--renew` with those of the running network. */
+async function withBasis<T>(trusted: TrustedFiles, options: Options, work: (basis: Basis) => Promise<T>): Promise<T> {
+  if (!options.renew) return work(loadOfflineBasis(trusted, options));
 
-  const local = renewal ? undefined : loadKnownEpochs(genesis, trusted, options.epochs);
-  const { epochs } = renewal ?? local!;
-  const known = { epochs: epochs.proofs, recoveries: genesis.recoveries ?? [], transaction };
+  const localNetwork = findNetwork(options);
+  const network = { ...localNetwork, genesis: withAcceptedRecoveries(localNetwork.genesis, options.recovery) };
+  const key = await loadReaderKey(options, network);
+  return withClient({ network, key }, (client) => {
+    const { epochs } = client;
+    const renew = (proof: string): Promise<string> => {
+      const known = { epochs: epochs.proofs, recoveries: network.genesis.recoveries ?? [] };
+      const urls = epochs.last.members
+        .flatMap((member) => resolveMemberUrl(member, network.replicas, epochs) ?? [])
+        .map((url) => ({ url, key }));
+      return renewProof(proof, { genesis: network.document, urls, client, ...known });
+    };
+    return work({ trusted, epochs, knowsEpochs: true, renew });
+  });
+}
+
+function loadOfflineBasis(trusted: TrustedFiles, options: Options): Basis {
+  const { genesis } = trusted;
+  const loaded = loadKnownEpochs(genesis, trusted, options.epochs);
+
+  // With the cache, a certificate that many receipts share is verified once.
+  const epochs = new EpochChain({ genesis, crypto: native, seen: new SeenSignatures(SEEN_SIGNATURES_MAX) });
+  throwIfEpochsRefused(addEpochProofsInOrder(epochs, loaded.epochs.proofs));
+
+  // A node that has never seen a reconfiguration has no file of epochs.
+  const knowsEpochs = loaded.epochsFile !== undefined || listNodeData(trusted).some(({ logDir }) => existsSync(logDir));
+  return { trusted, epochs, knowsEpochs };
+}
+
+/** Returns what a proof shows, or throws. Saves the proof if it was extracted or renewed. */
+async function verifyAndSave(
+  file: string,
+  given: ProofContent,
+  { trusted, epochs, knowsEpochs, renew }: Basis,
+  { transaction, extracted }: SingleFileOptions,
+): Promise<Verdict> {
+  const proof = renew === undefined ? given : await renew(requireJsonProof(given));
+  const known = { epochs, recoveries: trusted.genesis.recoveries ?? [], transaction };
   const facts = await verifyProof(proof, trusted.document, known).catch((error) => throwNotProved(file, proof, error));
 
   // Nothing is written before every check has passed.
@@ -124,19 +223,15 @@ async function verifyProofFile(file: string, options: Options): Promise<void> {
     const mayBeClosed = latestEpochOf(facts) > epochs.last.epoch || (statSync(file).mode & 0o044) === 0;
     await extracted.write(`${proof}\n`, mayBeClosed ? PRIVATE : chainDataMode(epochs));
     printNotice(`Believe only ${extracted.path}: the rest of ${file} is not checked.`);
-  } else if (renewal) await updateFile(file, `${proof}\n`);
+  } else if (renew !== undefined) await updateFile(file, `${proof}\n`);
 
-  // A node that has never seen a reconfiguration has no file of epochs. Evidence never becomes outdated.
-  const knowsEpochs =
-    local === undefined ||
-    local.epochsFile !== undefined ||
-    listNodeData(trusted).some(({ logDir }) => existsSync(logDir));
+  // Evidence never becomes outdated.
   const assumedEpoch = knowsEpochs || facts.kind === 'witness' ? undefined : latestEpochOf(facts);
-
   const { text, ...fields } = facts;
-  if (options.json) return writeJson({ valid: true, ...fields, assumedEpoch });
-  const proved = text.split('\n');
-  await writeLine([...proved, ...(assumedEpoch === undefined ? [] : describeAssumption(assumedEpoch))]);
+  return {
+    fields: { ...fields, assumedEpoch },
+    lines: [...text.split('\n'), ...(assumedEpoch === undefined ? [] : describeAssumption(assumedEpoch))],
+  };
 }
 
 const describeAssumption = (epoch: number): string[] => [
@@ -159,9 +254,19 @@ function readExpectedTransaction(text: string): string | Bytes {
   return decodeSavedTransaction(content) ?? content;
 }
 
+/** Runs `work` with the proof in a file. Then closes the file, which a refusal may have left half read. */
+async function withProof<T>(file: string, work: (proof: ProofContent) => Promise<T>): Promise<T> {
+  const content = readFileChunks(file);
+  try {
+    return await work(await readProof(file, content).catch(throwAsMalformed(file)));
+  } finally {
+    await content.return(undefined);
+  }
+}
+
 /** Returns a binary proof as a stream, and any other proof as text. Reads a pipe only once. @throws InputError */
-async function readProof(file: string): Promise<ProofContent> {
-  const [start, chunks] = await peekFirstBytes(readFileChunks(file));
+async function readProof(file: string, content: AsyncIterable<Bytes>): Promise<ProofContent> {
+  const [start, chunks] = await peekFirstBytes(content);
   const startText = decodeTextFile(start.subarray(0, 1024));
   if (startText.startsWith('synod-v1:')) return chunks;
 
@@ -191,21 +296,6 @@ function extractProof(answer: string): string {
   const named = z.looseObject({ kind: z.string() });
   const proof = tryParseJsonAs(z.object({ proof: named }), answer)?.proof ?? tryParseJsonAs(named, answer);
   return proof ? jsonForDisplay({ ...proof, fresh: undefined, ...(proof.kind === 'state' && NO_CLAIM) }) : answer;
-}
-
-/** Returns a renewed proof of the same fact, and the epochs in which that proof must be valid. */
-async function fetchRenewedProof(text: string, options: Options) {
-  const localNetwork = findNetwork(options);
-  const network = { ...localNetwork, genesis: withAcceptedRecoveries(localNetwork.genesis, options.recovery) };
-  const key = await loadReaderKey(options, network);
-  return withClient({ network, key }, async (client) => {
-    const { epochs } = client;
-    const known = { epochs: epochs.proofs, recoveries: network.genesis.recoveries ?? [] };
-    const urls = epochs.last.members
-      .flatMap((member) => resolveMemberUrl(member, network.replicas, epochs) ?? [])
-      .map((url) => ({ url, key }));
-    return { epochs, proof: await renewProof(text, { genesis: network.document, urls, client, ...known }) };
-  });
 }
 
 /** Throws the reason why the file proves nothing. For bad JSON, the reason has the line and the column. */

@@ -427,13 +427,24 @@ export function printError(error: unknown): number {
   return exit;
 }
 
-/** Returns the text for standard error, and the exit code. */
-export function explainError(error: unknown): { readonly text: string; readonly exit: number } {
-  const formatError = (sentence: string, code: string, exit: number, remedy: Remedy = '') => ({
-    text: joinLines([`synod: ${sentence} [${code}]`, ...[remedy].flat().flatMap((line) => (line ? `  ${line}` : []))]),
-    exit,
-  });
+export interface ExplainedError {
+  readonly code: string;
+  readonly sentence: string;
+  /** One line in each element. */
+  readonly remedy: readonly string[];
+  /** All of the above, for standard error. */
+  readonly text: string;
+  readonly exit: number;
+}
 
+function formatError(sentence: string, code: string, exit: number, advice: Remedy = ''): ExplainedError {
+  const remedy = [advice].flat().filter((line) => line !== '');
+  const text = joinLines([`synod: ${sentence} [${code}]`, ...remedy.map((line) => `  ${line}`)]);
+  return { code, sentence, remedy, text, exit };
+}
+
+/** Returns the message and the exit code for an error. */
+export function explainError(error: unknown): ExplainedError {
   if (error instanceof CommandError) return formatError(error.message, error.code, error.exit, error.remedy);
   if (error instanceof InputError) return formatError(error.message, error.code, usage, inputAdvice[error.code]);
   if (error instanceof KeyError || error instanceof GuardError) {
@@ -489,8 +500,10 @@ export function explainError(error: unknown): { readonly text: string; readonly 
   }
 
   const frames = error instanceof Error ? (error.stack?.match(/^ {4}at .*/gm) ?? []) : [];
-  const headline = 'synod: this is a bug, please report it with these lines [internal]';
-  return { text: joinLines([headline, String(error), ...frames]), exit: failure };
+  const sentence = 'this is a bug, please report it with these lines';
+  const remedy = [String(error), ...frames];
+  const text = joinLines([`synod: ${sentence} [internal]`, ...remedy]);
+  return { code: 'internal', sentence, remedy, text, exit: failure };
 }
 
 function appendFields(sentence: string, fields: Readonly<Record<string, string | number>>): string {

@@ -87,6 +87,13 @@ t.test('[PRF-6] [WIRE-42] a member cannot spoil a receipt, and a spoiled file ca
   t.has(verifyReceipt(readFileSync(at('payment.receipt'), 'utf8'), genesis), facts);
   t.has(verifyReceipt(await renewProof(JSON.stringify(spoiled), { genesis, client }), genesis), facts);
 
+  step(t, 'one command renews several files, also if another one is missing');
+  const copies = ['a.receipt', 'b.receipt'];
+  for (const copy of copies) writeFileSync(at(copy), JSON.stringify(spoiled));
+  const renewal = await net.synod('verify', 'gone.receipt', ...copies, '--network', 'net', '--renew');
+  t.match(renewal, { code: 1, stderr: /2 of 3 files are proved/ });
+  for (const copy of copies) t.has(verifyReceipt(readFileSync(at(copy), 'utf8'), genesis), facts);
+
   step(t, 'without the block, a valid receipt with the same header has all that is missing');
   const { index, proof, transaction } = spoiled;
   t.has(verifyReceipt(JSON.stringify({ ...first!.toJSON(), index, proof, transaction }), genesis), facts);
