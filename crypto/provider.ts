@@ -18,6 +18,7 @@
 //   sparse-tree.ts             proofs from leaves and a few stored frontiers
 //   note.ts                    the signed text format of checkpoints
 //   encrypt.ts                 encryption of a secret key under a passphrase
+//   signature-pool.ts          verification of many signatures on other threads
 //   crc32.ts                   the checksum against faults of disks
 //   bytes.ts, base64.ts, utf8.ts, cache.ts: helpers. "Portable" in a file's comment means that it uses no API of Node.
 
@@ -49,4 +50,15 @@ export interface Crypto {
    * @param signature 64 bytes R || S, any other length is false
    */
   verify(publicKey: Bytes, message: Bytes, signature: Bytes): boolean;
+}
+
+/** The arguments of `Crypto.verify`. */
+export type SignatureCheck = readonly [publicKey: Bytes, message: Bytes, signature: Bytes];
+
+/** A list of checks that other threads may be working on (signature-pool.ts). */
+export interface SignatureJob {
+  /** Returns the verdict of the check at this position. Never waits: a missing verdict is computed on this thread. */
+  isValid(position: number): boolean;
+  /** Stops the other threads' work on this job. `isValid` still answers. */
+  cancel(): void;
 }

@@ -7,6 +7,7 @@ import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { parsePortable, sortedJson } from '../../crypto/exact-json.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
+import type { SignatureCheck } from '../../crypto/provider.ts';
 import {
   ENVELOPE_AT,
   hasValidLifetime,
@@ -47,11 +48,18 @@ export function parseUserEnvelope(transaction: Bytes): Omit<Signed, 'body'> | nu
 export const isSameEnvelope = (a: Omit<Signed, 'body'>, b: Omit<Signed, 'body'>): boolean =>
   a.signer === b.signer && a.id === b.id && a.start === b.start && a.expires === b.expires;
 
-export function hasValidSignature(transaction: Bytes, chainId: Bytes): boolean {
-  if (bodyBytesOf(transaction)[0] !== 0x7b) return false;
+/** No signature is valid for an empty key. */
+const FAILING_CHECK: SignatureCheck = [new Uint8Array(0), new Uint8Array(0), new Uint8Array(0)];
+
+/** Returns the check of a transaction's signature. For another layout than a `UserKey`'s, the check fails. */
+export function signatureCheckOf(transaction: Bytes, chainId: Bytes): SignatureCheck {
+  if (bodyBytesOf(transaction)[0] !== 0x7b) return FAILING_CHECK;
   const signed = userSigningBytes(chainId, transaction.subarray(ENVELOPE_AT));
-  return native.verify(transaction.subarray(0, 32), signed, transaction.subarray(32, ENVELOPE_AT));
+  return [transaction.subarray(0, 32), signed, transaction.subarray(32, ENVELOPE_AT)];
 }
+
+export const hasValidSignature = (transaction: Bytes, chainId: Bytes): boolean =>
+  native.verify(...signatureCheckOf(transaction, chainId));
 
 /**
  * [MAP-3] Returns the signer, the id, the start, the expiry and the body; or the refusal `bad-signature` or
