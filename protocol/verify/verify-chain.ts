@@ -289,7 +289,7 @@ export class ChainVerifier {
   #enterEpoch({ epoch, parameters }: EpochDocument): void {
     const signers = this.#options.epochs?.signersOf(epoch);
     assert(signers !== undefined, 'the document came out of this chain of epochs');
-    this.#signers = { ...signers, parameters };
+    this.#signers = { ...signers, parameters, seen: this.#options.seen };
     this.#expectedFields = expectedHeaderFields(signers);
   }
 
