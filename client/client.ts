@@ -113,6 +113,8 @@ export interface ClientParts {
   readonly epochs: EpochChain;
   readonly settings: Settings;
   readonly crypto: Crypto;
+  /** The most other threads that verify a stream's signatures. Default: as many as the machine allows. */
+  readonly threadsMax?: number | undefined;
   readonly key: SecretKey | Bytes | undefined;
   readonly replicas: readonly ReplicaAddress[];
   readonly sources: readonly SourceAddress[];
@@ -148,6 +150,7 @@ export class Client {
   readonly #epochLearner: EpochLearner;
   readonly #settings: Settings;
   readonly #crypto: Crypto;
+  readonly #threadsMax: number | undefined;
   readonly #signer: ClientSigner;
   readonly #maySubmit: boolean;
   /** Connections to the members of the current epoch, by number. The pipeline and the streams share this array. */
@@ -171,11 +174,12 @@ export class Client {
   #knownView: View;
 
   /** @internal Only `connect` creates a client. */
-  constructor({ genesis, epochs, settings, crypto, key, replicas, sources, addressedIn }: ClientParts) {
+  constructor({ genesis, epochs, settings, crypto, threadsMax, key, replicas, sources, addressedIn }: ClientParts) {
     this.genesis = genesis;
     this.epochs = epochs;
     this.#settings = settings;
     this.#crypto = crypto;
+    this.#threadsMax = threadsMax;
 
     const secret = toSecretKey(key);
     this.#maySubmit = key !== undefined;
@@ -456,6 +460,7 @@ export class Client {
       {
         epochs: this.epochs,
         settings: this.#settings,
+        threadsMax: this.#threadsMax,
         chain: this.#chain,
         connections: source === undefined ? this.#connections : [],
         sources,

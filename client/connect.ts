@@ -63,7 +63,7 @@ export interface ConnectRequest {
   readonly key?: SecretKey | Bytes | string;
   /** Opens an encrypted key file. Only in Node. */
   readonly passphrase?: string;
-  /** Default: the fastest on this platform. */
+  /** Default: the fastest on this platform. Only the default verifies a long stream on other threads. */
   readonly crypto?: Crypto;
   readonly options?: ClientOptions;
   /** @internal Closes the client, also while it connects. */
@@ -130,7 +130,9 @@ export async function connect(request: ConnectRequest): Promise<Client> {
   if (replicas.length > 0 || sources.length === 0) await checkGivenReplicas({ epochs, replicas, settings, crypto });
   request.signal?.throwIfAborted();
 
-  const client = new Client({ genesis, epochs, settings, crypto, key, replicas, sources, addressedIn });
+  // Other threads cannot run the caller's own `crypto`.
+  const threadsMax = request.crypto === undefined ? undefined : 0;
+  const client = new Client({ genesis, epochs, settings, crypto, threadsMax, key, replicas, sources, addressedIn });
   request.signal?.addEventListener('abort', () => void client.close());
   try {
     const connectError = await client.ready().catch((error: unknown) => error);

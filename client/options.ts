@@ -3,6 +3,7 @@
 // parameters. An unknown option is an error, so that a misspelt name cannot silently leave the default in force.
 
 import type { Parameters } from '../protocol/chain/genesis.ts';
+import { CREDIT_MAX } from '../protocol/wire/limits.ts';
 import { ClientError, refuseUnknownOptions } from './errors.ts';
 import { type OpenSocket, openWebSocket } from './net/socket.ts';
 
@@ -56,7 +57,8 @@ export interface ClientOptions {
   /** Session id and the sequence of its first bundle. Default: a random session, from 1. */
   readonly session?: { readonly id: number; readonly firstSequence: number };
   /**
-   * Blocks that a `follow` holds before its consumer takes them; at least twice the window of the chain. Default 64.
+   * The most blocks that a `follow` requests before its consumer takes them; at least twice the window of the chain.
+   * Below this limit, a stream requests about 8 MiB of blocks, and at least 64. Default and maximum: 4,096.
    */
   readonly followBlocksMax?: number;
   /**
@@ -118,7 +120,7 @@ export function resolveClientSettings(options: ClientOptions, parameters: Parame
       1,
       validUntilHorizon,
     ),
-    followBlocksMax: Math.max(2 * window, readIntegerOption('followBlocksMax', 64, 1, 4_096)),
+    followBlocksMax: Math.max(2 * window, readIntegerOption('followBlocksMax', CREDIT_MAX, 1, CREDIT_MAX)),
     withholdMs: readIntegerOption('withholdMs', retryMs, 1, 3_600_000),
     openSocket: options.openSocket ?? openWebSocket,
     ...(session === undefined ? {} : { session }),

@@ -14,10 +14,12 @@
 // certified already, the nodes that offer those blocks take turns.
 // A change of source drops a half-received frame, and the blocks that wait for their certificate. So if a source runs
 // out of time, the next one gets twice as long (net/deadline.ts).
+// During a long sync, frames pass through frame-queue.ts, while other threads verify their signatures.
 //
 // Invariants:
 //   - Only verified blocks move the position, so a change of source neither skips nor repeats a block.
 //   - The source may send only as many blocks as it has credit for, so a slow consumer does not fill the memory.
+//     block-buffer.ts sizes the credit in bytes. If the blocks grow beyond it, the stream leaves the source, unblamed.
 //   - One replica cannot end the stream: `pruned` and `read-refused` need f+1 replicas. A stream that reads only from
 //     non-members has no such quorum, and takes their answers.
 //
@@ -34,6 +36,9 @@ import type { ChainView } from '../net/chain-view.ts';
 import { AdaptiveDeadline } from '../net/deadline.ts';
 import type { ConnectionEvents, ReplicaConnection } from '../net/replica-connection.ts';
 import type { Settings } from '../options.ts';
+import { CertificateLookahead } from '../proofs/certificate-lookahead.ts';
+import { BlockBuffer } from './block-buffer.ts';
+import { FrameQueue } from './frame-queue.ts';
 import { type FollowedBlock, StreamVerifier } from './stream-verifier.ts';
 
 export interface FollowRequest {
@@ -58,6 +63,8 @@ export interface FollowRequest {
 export interface FollowContext {
   readonly epochs: EpochChain;
   readonly settings: Settings;
+  /** The most other threads that verify signatures. Default: as many as the machine allows. */
+  readonly threadsMax?: number | undefined;
   readonly chain: ChainView;
   /** The client's own connections. Their heads show which replica to ask, and whether the stream is behind. */
   readonly connections: readonly ReplicaConnection[];
@@ -81,6 +88,8 @@ export interface FollowContext {
 const prunedAnswersMax = 8;
 /** A source's turn ends when it has kept the consumer waiting for this many deadlines. */
 const TURN_FACTOR = 4;
+/** A large window is granted in parts of this many blocks, so that little of it lies unused. */
+const GRANT_BLOCKS = 256;
 /** With these codes, an honest node may be able to serve the stream later. */
 const NOT_READY_CODES = ['inclusion-unproven', 'draining', 'catching-up'];
 
@@ -112,8 +121,10 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   readonly #to: Height;
   readonly #headersOnly: boolean;
   readonly #verifier: StreamVerifier;
-  /** Proved blocks that the consumer has not taken. Together with the unused credit, at most followBlocksMax. */
-  readonly #buffer: FollowedBlock[] = [];
+  /** Proved blocks that the consumer has not taken. */
+  readonly #buffer: BlockBuffer;
+  /** The source's frames that are not verified yet. Their blocks still count as unused credit. */
+  readonly #frames: FrameQueue;
   readonly #waitingConsumers: {
     readonly resolve: (result: Result) => void;
     readonly reject: (error: ClientError) => void;
@@ -173,7 +184,12 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#startsAtOldest = from === 'oldest' && after === undefined;
     this.#to = asHeight(last);
     this.#headersOnly = headersOnly ?? false;
+    this.#buffer = new BlockBuffer(context.settings.followBlocksMax);
+
+    const lookahead = new CertificateLookahead(context.epochs, context.threadsMax);
+    this.#frames = new FrameQueue(lookahead, (frame) => this.#verifyFrame(frame));
     this.#verifier = new StreamVerifier({
+      seen: lookahead,
       epochs: context.epochs,
       from: asHeight(first),
       to: this.#to,
@@ -213,7 +229,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
 
   /** Ends the stream. A `break` out of `for await` calls this. */
   return(): Promise<Result> {
-    this.#buffer.length = 0;
+    this.#buffer.clear();
     this.#endStream('done');
     return Promise.resolve({ done: true, value: undefined });
   }
@@ -283,6 +299,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     const behind =
       this.#hasRequested &&
       this.#credit > 0 &&
+      this.#frames.isEmpty &&
       chain.height >= this.#verifier.nextHeight &&
       this.#verifier.nextHeight <= this.#to;
     if (!behind) this.#behindSince = null;
@@ -319,6 +336,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
 
   /** Handles the end of the source's connection. Silence is a missed deadline if blocks were due. */
   #onSourceDisconnected(code: string): void {
+    if (!this.#verifyQueuedFrames()) return;
     if (code === 'silent' && this.#behindSince !== null) this.#dropLateSource(code, 'keep');
     else this.#dropSource(code, 'keep');
   }
@@ -431,6 +449,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#sourceConnection = null;
     this.#hasRequested = false;
     this.#credit = 0;
+    this.#frames.clear();
     this.#verifier.restart();
 
     this.#failedNodes.add(connection.id);
@@ -454,14 +473,11 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
 
   /** Returns how many more blocks the source may be allowed to send. */
   #grantableCredit(): number {
-    const { settings, chain } = this.#context;
-    // At least twice the window of the current epoch.
-    return (
-      Math.max(settings.followBlocksMax, 2 * chain.parameters.window) -
-      this.#buffer.length -
-      this.#credit -
-      this.#verifier.unprovedCount
-    );
+    return this.#windowBlocks - this.#buffer.length - this.#credit - this.#verifier.unprovedCount;
+  }
+
+  get #windowBlocks(): number {
+    return this.#buffer.windowBlocks(this.#context.chain.parameters.window);
   }
 
   #maybeRequestBlocks(): void {
@@ -479,7 +495,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     });
   }
 
-  /** Grants credit after the consumer took a block: half a buffer at once, since every grant is a signed message. */
+  /** Grants credit after the consumer took a block: much at once, since every grant is a signed message. */
   #maybeGrantCredit(): void {
     if (this.#source?.state !== 'open' || this.#end !== null) return;
     if (!this.#hasRequested) {
@@ -489,7 +505,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
 
     // Many blocks may wait for one certificate. Then no consumer can make room, and only more blocks help.
     const isStarved = this.#credit === 0 && this.#buffer.length === 0;
-    if (!isStarved && this.#grantableCredit() < this.#context.settings.followBlocksMax / 2) return;
+    if (!isStarved && this.#grantableCredit() < Math.min(GRANT_BLOCKS, this.#windowBlocks / 2)) return;
 
     const blocks = Math.max(1, this.#grantableCredit());
     this.#credit += blocks;
@@ -499,16 +515,23 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   #onMessage(message: GatewayMessage): void {
     const connection = this.#sourceConnection;
     if (connection === null || this.#end !== null) return;
-    if (message.kind === 'follow-end') {
-      this.#onFollowEnd(connection, message);
-      return;
-    }
-    if (message.kind !== 'follow-blocks') {
-      this.#context.onOtherMessage(connection, message);
-      return;
-    }
 
-    if (!this.#hasRequested) return;
+    if (message.kind === 'follow-blocks') {
+      if (this.#hasRequested) this.#frames.push(message);
+    } else if (message.kind === 'follow-end') {
+      if (this.#verifyQueuedFrames()) this.#onFollowEnd(connection, message);
+    } else this.#context.onOtherMessage(connection, message);
+  }
+
+  /** Verifies the frames that came before the end of a source's stream. Returns false if that source is left by then. */
+  #verifyQueuedFrames(): boolean {
+    const source = this.#source;
+    this.#frames.flush();
+    return this.#source === source;
+  }
+
+  #verifyFrame(message: FollowBlocks): void {
+    const connection = this.#sourceConnection;
     const firstUnproved = this.#verifier.nextHeight;
     for (const block of message.blocks) {
       const provedBlocks = this.#verifier.verifyBlock(block);
@@ -549,6 +572,10 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     }
     this.#context.onCertificate();
 
+    // The blocks have outgrown their credit, which is not the source's fault. Only a new connection has no credit.
+    if (this.#credit > 0 && this.#buffer.hasOverflowed(this.#context.chain.parameters.window))
+      return this.#dropSource('buffer-full', 'keep');
+
     // A turn ends at a certificate, so that no certified run is fetched twice.
     const hasProved = this.#verifier.nextHeight > firstUnproved;
     if (hasProved && this.#isTurnOver) this.#dropSource('slow', 'keep');
@@ -569,6 +596,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
 
   #deliverBlocks(blocks: readonly FollowedBlock[]): void {
     for (const block of blocks) {
+      this.#buffer.recordSize(block);
       const consumer = this.#waitingConsumers.shift();
       if (consumer === undefined) this.#buffer.push(block);
       else consumer.resolve({ done: false, value: block });
@@ -630,6 +658,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
 
     const source = this.#source;
     this.#source = null;
+    this.#frames.clear();
     source?.close();
 
     for (const { resolve, reject } of this.#waitingConsumers.splice(0)) {

@@ -5,6 +5,7 @@
 // and otherwise at its first certificate.
 
 import { equalBytes } from '../../crypto/bytes.ts';
+import type { SignatureCache } from '../../protocol/base/signature-cache.ts';
 import { asEpoch, asHeight, type Height } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import {
@@ -36,6 +37,8 @@ export interface StreamVerifierOptions {
   readonly headersOnly: boolean;
   /** The block below `from`, if the caller has it: the stream must continue it. */
   readonly trusted?: TrustedHead | undefined;
+  /** Signatures that are known to be valid. */
+  readonly seen?: SignatureCache | undefined;
 }
 
 export class StreamVerifier {
@@ -133,6 +136,7 @@ export class StreamVerifier {
       ...this.#epochs.signersOf(epoch)!, // checked above
       parameters: this.#epochs.at(epoch)!.parameters,
       epochs: this.#epochs,
+      seen: this.#options.seen,
       trusted: isUnanchored ? null : { ...head, hash },
       pendingMax: LINKS_MAX,
     });
