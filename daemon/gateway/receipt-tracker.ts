@@ -390,8 +390,12 @@ export class ReceiptTracker {
   #onBlocksDecided(blocks: readonly Decided[]): void {
     const durableHead = this.#reader.durableHeight();
     const makers = attachCertificates(blocks).map((chain) => new ReceiptMaker(this.#replica.crypto.sha256, chain));
-    const stillFresh = this.#freshBlocks.filter((maker) => maker.chain.block.header.height > durableHead);
-    this.#freshBlocks = [...stillFresh, ...makers].slice(-freshBlocksMax);
+
+    // The heights rise, so the durable blocks come first. In an observer's first sync, hundreds of others follow them.
+    const fresh = this.#freshBlocks;
+    while (fresh[0] !== undefined && fresh[0].chain.block.header.height <= durableHead) fresh.shift();
+    fresh.push(...makers);
+    while (fresh.length > freshBlocksMax) fresh.shift();
     if (this.#entries.size === 0) return;
 
     const receiptsByWaiter = this.#takeAwaitedReceipts(makers);
