@@ -14,7 +14,7 @@
 // certified already, the nodes that offer those blocks take turns.
 // A change of source drops a half-received frame, and the blocks that wait for their certificate. So if a source runs
 // out of time, the next one gets twice as long (net/deadline.ts).
-// During a long sync, frames pass through frame-queue.ts, while other threads verify their signatures.
+// During a long sync, frames pass through lookahead-queue.ts, while other threads verify their signatures.
 //
 // Invariants:
 //   - Only verified blocks move the position, so a change of source neither skips nor repeats a block.
@@ -30,15 +30,15 @@ import { asHash, asHeight, type Height, type ReplicaId } from '../../protocol/ba
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import type { EpochChain, TrustedHead } from '../../protocol/verify/verify.ts';
 import type { FollowBlocks, FollowEnd, GatewayMessage } from '../../protocol/wire/client-messages.ts';
+import { CertificateLookahead } from '../certificate-lookahead.ts';
 import { ClientError } from '../errors.ts';
 import { backoffMs } from '../net/backoff.ts';
 import type { ChainView } from '../net/chain-view.ts';
 import { AdaptiveDeadline } from '../net/deadline.ts';
 import type { ConnectionEvents, ReplicaConnection } from '../net/replica-connection.ts';
 import type { Settings } from '../options.ts';
-import { CertificateLookahead } from '../proofs/certificate-lookahead.ts';
 import { BlockBuffer } from './block-buffer.ts';
-import { FrameQueue } from './frame-queue.ts';
+import { LookaheadQueue } from './lookahead-queue.ts';
 import { type FollowedBlock, StreamVerifier } from './stream-verifier.ts';
 
 export interface FollowRequest {
@@ -124,7 +124,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
   /** Proved blocks that the consumer has not taken. */
   readonly #buffer: BlockBuffer;
   /** The source's frames that are not verified yet. Their blocks still count as unused credit. */
-  readonly #frames: FrameQueue;
+  readonly #frames: LookaheadQueue;
   readonly #waitingConsumers: {
     readonly resolve: (result: Result) => void;
     readonly reject: (error: ClientError) => void;
@@ -187,7 +187,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
     this.#buffer = new BlockBuffer(context.settings.followBlocksMax);
 
     const lookahead = new CertificateLookahead(context.epochs, context.threadsMax);
-    this.#frames = new FrameQueue(lookahead, (frame) => this.#verifyFrame(frame));
+    this.#frames = new LookaheadQueue(lookahead, (frame) => this.#verifyFrame(frame));
     this.#verifier = new StreamVerifier({
       seen: lookahead,
       epochs: context.epochs,

@@ -32,7 +32,7 @@ import type { FollowBlocks } from '../../protocol/wire/client-messages.ts';
 import { decodeFollowBlocks } from '../../protocol/wire/client-payloads.ts';
 import { EPOCH_PROOF_BYTES_MAX, LINKS_MAX } from '../../protocol/wire/limits.ts';
 import { isRefusal, type WireRefusal } from '../../protocol/wire/refusal.ts';
-import { CertificateLookahead } from './certificate-lookahead.ts';
+import { CertificateLookahead } from '../certificate-lookahead.ts';
 import { CHAIN_TAG, RECORD_TYPES } from './chain-records.ts';
 import { LeadingProofs } from './file-proofs.ts';
 

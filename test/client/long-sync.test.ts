@@ -4,11 +4,11 @@
 
 import { setImmediate as turn } from 'node:timers/promises';
 import t from 'tap';
+import { CertificateLookahead } from '../../client/certificate-lookahead.ts';
 import { FollowStream } from '../../client/follow/follow.ts';
 import { ChainView } from '../../client/net/chain-view.ts';
 import type { ConnectionEvents, ReplicaConnection } from '../../client/net/replica-connection.ts';
 import { type ClientOptions, resolveClientSettings } from '../../client/options.ts';
-import { CertificateLookahead } from '../../client/proofs/certificate-lookahead.ts';
 import { readChain } from '../../client/proofs/chain-file.ts';
 import { CHAIN_TAG, encodeChainBlockRecord } from '../../client/proofs/chain-records.ts';
 import { type Bytes, concat, concatAll } from '../../crypto/bytes.ts';

@@ -177,7 +177,7 @@ t.test('synod/verify imports nothing of networking or of the engine, not even a 
   const reached = new Set(['client/proofs/index.ts']);
   for (const path of reached) for (const { target } of byPath.get(path)?.imports ?? []) reached.add(target);
   const own = /^(crypto|protocol\/(base|chain|wire|epoch|verify)|client\/(ledger|proofs))\/|^(client|keys)\/[^/]*$/;
-  const foreign = /^(node:(crypto|module)|zod\/(mini|locales)|msgpackr|@noble\/.*|@ethereumjs\/.*)$/;
+  const foreign = /^(node:(crypto|module|os|worker_threads)|zod\/(mini|locales)|msgpackr|@noble\/.*|@ethereumjs\/.*)$/;
   const connects = (path: string) => /\b(fetch|WebSocket)\(/.test(byPath.get(path)?.text ?? '');
   t.strictSame(
     [...reached].filter((path) => !(own.test(path) || foreign.test(path)) || connects(path)),

@@ -6,12 +6,12 @@
 // soon as it is the oldest, so a stream at the head gets no delay.
 
 import type { FollowBlocks } from '../../protocol/wire/client-messages.ts';
-import type { CertificateLookahead, Lookahead } from '../proofs/certificate-lookahead.ts';
+import type { CertificateLookahead, Lookahead } from '../certificate-lookahead.ts';
 
 /** With more frames than this, the oldest one is handed on at once. A frame has at most 1 MiB. */
 const FRAMES_MAX = 4;
 
-export class FrameQueue {
+export class LookaheadQueue {
   readonly #lookahead: CertificateLookahead;
   readonly #onFrame: (frame: FollowBlocks) => void;
   /** Between calls, the oldest entry has a lookahead. */

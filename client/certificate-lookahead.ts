@@ -6,13 +6,13 @@
 // has verified. Anything else is a miss, also a false signature, and the verifier then verifies that signature itself.
 // So a forged block is refused with the same code, at the same height, with or without threads.
 
-import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
-import type { SignatureCheck, SignatureJob } from '../../crypto/provider.ts';
-import { startSignatureJob, THREADS_MAX } from '../../crypto/signature-pool.ts';
-import { voteSigningBytes } from '../../protocol/base/certificate.ts';
-import type { SignatureCache } from '../../protocol/base/signature-cache.ts';
-import type { EpochChain } from '../../protocol/verify/verify.ts';
-import type { StreamedBlock } from '../../protocol/wire/client-messages.ts';
+import { type Bytes, equalBytes } from '../crypto/bytes.ts';
+import type { SignatureCheck, SignatureJob } from '../crypto/provider.ts';
+import { startSignatureJob, THREADS_MAX } from '../crypto/signature-pool.ts';
+import { voteSigningBytes } from '../protocol/base/certificate.ts';
+import type { SignatureCache } from '../protocol/base/signature-cache.ts';
+import type { EpochChain } from '../protocol/verify/verify.ts';
+import type { StreamedBlock } from '../protocol/wire/client-messages.ts';
 
 /** A reader verifies this many signatures by itself. They cost about as much as the start of a thread. */
 const FIRST_SIGNATURES = 1_000;
