@@ -3,7 +3,7 @@
 //
 // It reads only the JSON files that main.ts has saved, so `--draw` can redraw a figure without a new measurement. Every
 // figure carries a caption with the revision and the machine. If a sweep had several rounds, its line shows their
-// median.
+// median. The open loops of a sweep are only in its table.
 
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -74,8 +74,9 @@ function axisOf(rates: readonly number[], isLogarithmic: boolean) {
 
 function figureOf(result: SweepResult): string {
   const loads = [...new Set(result.users)].sort((a, b) => a - b);
+  const closedLoops = result.points.filter(({ rate }) => rate === undefined);
   const lines = [...new Set(result.points.map(({ system }) => system))].map((name, i) => {
-    const rounds = loads.map((load) => result.points.filter(({ system, users }) => system === name && users === load));
+    const rounds = loads.map((load) => closedLoops.filter(({ system, users }) => system === name && users === load));
     const rates = rounds.map((points) => median(points.map(({ transactions, seconds }) => transactions / seconds)));
     return { name, rates, colour: COLOURS[i % COLOURS.length] };
   });

@@ -54,13 +54,23 @@ import { measureFirstSync } from './first-sync.ts';
 import { makeDirectory, removeDirectory } from './harness/cluster.ts';
 import { isIsolated, isolate } from './harness/hosts.ts';
 import { hotSpots } from './harness/hot-spots.ts';
+import { findRivals } from './harness/systems.ts';
 import { measurePayments } from './payments.ts';
 import { measureReaders } from './readers.ts';
 import { asJson, asTables, describeMachine, loadNow, revisionNow } from './report.ts';
 import type { RunResult } from './run-result.ts';
 import { runScenario, type Scenario, type ScenarioResult } from './scenarios.ts';
 import { measureCrowd, measureFaultyMember, measureSiege } from './siege.ts';
-import { LEDGER_LINES, SWEEPS, type SweepPlan, sweep, sweepTable } from './sweeps.ts';
+import {
+  LEDGER_LINES,
+  protocolLike,
+  SWEEPS,
+  type SweepPlan,
+  SYSTEMS,
+  type SystemName,
+  sweep,
+  sweepTable,
+} from './sweeps.ts';
 import { targetsOf } from './targets.ts';
 import { measureTradeOffs, tradeOffsTable } from './trade-offs.ts';
 
@@ -139,6 +149,8 @@ interface Options {
   readonly blocks?: number;
   readonly engine: Backend;
   readonly users?: readonly number[];
+  readonly rates?: readonly number[];
+  readonly systems?: readonly SystemName[];
   readonly mbit?: readonly number[];
   readonly delay: number;
   readonly relay?: true;
@@ -197,6 +209,17 @@ const program = new Command('bench')
     '--users <n...>',
     'links, users, ledger: the loads (default: 4 to 1500; 1 to 10000; 1 to 1000)',
     wholeNumbers(1, 20_000),
+  )
+  .option(
+    '--rates <n...>',
+    'links, users, ledger: open loops after those loads, in requests per second (default: none)',
+    wholeNumbers(1, 20_000),
+  )
+  .addOption(
+    new Option(
+      '--systems <name...>',
+      'links, users: the systems (default: those of --protocol, the observer, and the rivals on the PATH)',
+    ).choices(SYSTEMS),
   )
   .option('--mbit <n...>', "links: each member's uplink; the last repeats (default: 20)", wholeNumbers(1, 100_000))
   .option('--delay <ms>', 'links: delay between members, in each direction; uses the relay', integerParser(0, 1_000), 0)
@@ -411,15 +434,20 @@ function sweepPlan(part: (typeof SWEEPS)[number], options: Options, seconds: num
   const uplinks = Array.from({ length: n ?? 4 }, (_, i) => mbit[i] ?? mbit.at(-1)!);
   if (transactionBytes < 32) program.error(`--size ${transactionBytes}: ${part} needs at least 32 bytes`);
   if (mbit.length > uplinks.length) program.error(`--mbit: more uplinks than the ${uplinks.length} members; give --n`);
-  for (const protocol of protocols)
-    if (uplinks.length < membersMin(protocol)) program.error(`--n ${n}: too few replicas for ${protocol}`);
+  const observer = protocols.includes('pbft') ? (['observer'] as const) : [];
+  const systems = options.systems ?? [...protocols, ...observer, 'cometbft', 'etcd'];
+  const missing = options.systems?.find((name) => (name === 'cometbft' || name === 'etcd') && !findRivals().has(name));
+  if (missing !== undefined) program.error(`--systems: ${missing} is not on the PATH`);
+  for (const name of options.systems ?? protocols)
+    if (uplinks.length < membersMin(protocolLike(name))) program.error(`--n ${n}: too few replicas for ${name}`);
   const links = part === 'links' ? { mbit: uplinks, delayMs: options.delay } : null;
   return {
     revision: revisionNow(),
     links,
     n,
-    protocols,
+    systems,
     users,
+    rates: options.rates ?? [],
     transactionBytes,
     seconds,
     warmupSeconds: options.warmup,

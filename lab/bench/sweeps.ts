@@ -3,11 +3,13 @@
 // PBFT has a second line, whose users submit at an observer, and wait until that observer delivers their transactions.
 // The part `ledger` compares that line with the same users at one member, which is how a firm's ledger works.
 //
+// After the closed loops, each system gets the open loops: users who come at their own pace, at a given rate.
+//
 // The systems run one at a time, each on a fresh cluster, and several rounds repeat the whole sequence. So a drift of
 // the machine's speed affects all systems. On thin uplinks a rate is also compared with the best possible one, at which
 // the uplinks carry nothing but one copy of each transaction for each other member.
 
-import { membersMin, type Protocol } from '../../protocol/base/modes.ts';
+import { membersMin, type Protocol, protocols } from '../../protocol/base/modes.ts';
 import { median } from './harness/histogram.ts';
 import { behindRelay, type Host, inNamespaces, isIsolated, onLoopback } from './harness/hosts.ts';
 import { PATIENCE_MS, type UsersResult, type UsersTask } from './harness/http-users.ts';
@@ -19,14 +21,22 @@ import type { Machine } from './run-result.ts';
 
 export const SWEEPS = ['links', 'users'] as const;
 
+/** `observer` is PBFT, with all users at one observer. */
+export const SYSTEMS = [...protocols, 'observer', 'cometbft', 'etcd'] as const;
+export type SystemName = (typeof SYSTEMS)[number];
+
 export interface SweepPlan {
   readonly revision: string;
   /** Null: the loopback interface, with the fewest members that tolerate one fault. */
   readonly links: { readonly mbit: readonly number[]; readonly delayMs: number } | null;
   /** The number of members on the loopback interface, if it is not the fewest. */
   readonly n: number | undefined;
-  readonly protocols: readonly Protocol[];
+  /** A rival that is not on the PATH is left out. */
+  readonly systems: readonly SystemName[];
+  /** The closed loops. */
   readonly users: readonly number[];
+  /** The open loops, in requests per second. */
+  readonly rates: readonly number[];
   readonly transactionBytes: number;
   readonly seconds: number;
   /** Before the first load on a new cluster of synod. */
@@ -39,6 +49,8 @@ export interface Point extends Omit<UsersResult, 'failedRounds'> {
   readonly system: string;
   readonly members: number;
   readonly users: number;
+  /** Only in an open loop. */
+  readonly rate?: number;
   readonly viewChanges: number;
   /** Of all members and the observer together, and of the users' process. */
   readonly cpuSeconds: { readonly members: number; readonly users: number };
@@ -62,11 +74,24 @@ export const LEDGER_LINES: readonly Line[] = [
   ['pbft', OBSERVER_LINE],
 ];
 
-const comparisonLines = ({ protocols }: SweepPlan): Line[] => [
-  ...protocols.map((name) => [name, `synod ${name}`] as const),
-  ...(protocols.includes('pbft') ? [['pbft', OBSERVER_LINE] as const] : []),
-  ...[...findRivals()].map(([name, version]) => [name, `${name} ${version}`] as const),
+function comparisonLines({ systems }: SweepPlan): Line[] {
+  const versions = findRivals();
+  return systems.flatMap((name): Line[] => {
+    if (name === 'observer') return [['pbft', OBSERVER_LINE]];
+    if (name !== 'cometbft' && name !== 'etcd') return [[name, `synod ${name}`]];
+    return versions.has(name) ? [[name, `${name} ${versions.get(name)}`]] : [];
+  });
+}
+
+type Load = Pick<Point, 'users' | 'rate'>;
+
+/** An open loop has a connection for each request of a second, so only a wait above a second can use them all. */
+const loadsOf = ({ users, rates }: SweepPlan): Load[] => [
+  ...users.map((count) => ({ users: count })),
+  ...rates.map((rate) => ({ users: rate, rate })),
 ];
+
+const describeLoad = ({ users, rate }: Load): string => (rate === undefined ? whole(users) : `${whole(rate)}/s`);
 
 /** The load under which V8 compiles synod's code. The other programs are compiled already. */
 const WARMUP_USERS = 40;
@@ -82,6 +107,7 @@ export async function sweep(
   const limiter = namespaces ? 'network namespaces with tbf' : 'a relay in user space';
   const network = links === null ? 'loopback' : limiter;
   const runs = Array.from({ length: plan.rounds }, () => lines).flat();
+  const loads = loadsOf(plan);
   const points: Point[] = [];
   for (const [name, label] of runs) {
     const hosts = namespaces ?? (await hostsOf(plan, name));
@@ -90,7 +116,8 @@ export async function sweep(
     const dialect = name === 'cometbft' || name === 'etcd' ? name : 'synod';
     // The first member begins as the primary, and most firms' members are backups.
     const isAtMember = label === MEMBER_LINE;
-    const load = {
+    const task = {
+      kind: 'users',
       dialect,
       apis: isAtMember ? system.apis.slice(-1) : system.apis,
       awaitsDelivery: hasObserver || isAtMember,
@@ -100,16 +127,17 @@ export async function sweep(
     try {
       if (dialect === 'synod' && plan.warmupSeconds > 0)
         await measure(system, {
-          kind: 'users',
-          ...load,
+          ...task,
           users: WARMUP_USERS,
           warmupMs: 0,
           ms: 1_000 * plan.warmupSeconds,
         });
-      for (const users of plan.users) {
-        say(`${points.length + 1} of ${runs.length * plan.users.length}: ${label}, users: ${users}, ${network}`);
-        const measured = await measure(system, { kind: 'users', ...load, users, warmupMs: 400 * seconds });
-        points.push({ system: label, members: hosts.length, users, ...measured });
+      for (const load of loads) {
+        say(
+          `${points.length + 1} of ${runs.length * loads.length}: ${label}, users: ${describeLoad(load)}, ${network}`,
+        );
+        const measured = await measure(system, { ...task, ...load, warmupMs: 400 * seconds });
+        points.push({ system: label, members: hosts.length, ...load, ...measured });
       }
     } finally {
       await system.stop();
@@ -124,8 +152,8 @@ function hostsOf({ links, n }: SweepPlan, name: Protocol | Rival): Promise<Host[
 }
 
 /** Returns the protocol of synod that needs as many members as this system. */
-function protocolLike(name: Protocol | Rival): Protocol {
-  if (name === 'cometbft') return 'pbft';
+export function protocolLike(name: SystemName): Protocol {
+  if (name === 'cometbft' || name === 'observer') return 'pbft';
   return name === 'etcd' ? 'raft' : name;
 }
 
@@ -177,14 +205,17 @@ export function sweepTable(result: SweepResult): string {
   const [title = '', ...notes] = captionOf(result);
   const firstRound = result.points.slice(0, result.points.length / result.rounds);
 
-  const rows = firstRound.map(({ system, members, users }) => {
-    const rounds = result.points.filter((point) => point.system === system && point.users === users);
+  const rows = firstRound.map((first) => {
+    const { system, members } = first;
+    const load = describeLoad(first);
+    const rounds = result.points.filter((point) => point.system === system && describeLoad(point) === load);
     const medianOf = (figure: (point: Point) => number) => median(rounds.map(figure));
     const sumOf = (figure: (point: Point) => number) => rounds.reduce((sum, point) => sum + figure(point), 0);
     const rates = rounds.map(({ transactions, seconds }) => transactions / seconds);
     return [
       `${system}, n=${members}`,
-      ...[users, median(rates), Math.min(...rates), Math.max(...rates)].map(whole),
+      load,
+      ...[median(rates), Math.min(...rates), Math.max(...rates)].map(whole),
       best === null ? '-' : (median(rates) / best).toFixed(2),
       ms(medianOf(({ latencyMs }) => latencyMs.p50)),
       ms(medianOf(({ latencyMs }) => latencyMs.p99)),
@@ -200,5 +231,7 @@ export function sweepTable(result: SweepResult): string {
   const head =
     ',users,tx/s,lowest,highest,of best,p50,p99,all new views,all refused,CPU ms/1000 tx,cores,load cores,RSS MiB';
   if (best !== null) notes.push(`The best possible rate is ${whole(best)} tx/s.`);
+  if (firstRound.some(({ rate }) => rate !== undefined))
+    notes.push('Users with /s arrive at random at that rate, and their wait counts from when a request was due.');
   return `${[table(title, [head.split(','), ...rows]), ...notes].join('\n')}\n`;
 }

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { modulePath } from '../../daemon/process/project-files.ts';
 import type { DistanceResult } from '../../lab/bench/distance.ts';
+import { PATIENCE_MS } from '../../lab/bench/harness/http-users.ts';
 import { SHAPE } from '../../lab/bench/harness/relay.ts';
 import { MEMBER_LINE, OBSERVER_LINE, type SweepResult } from '../../lab/bench/sweeps.ts';
 import { type TradeOffsResult, totalOf } from '../../lab/bench/trade-offs.ts';
@@ -26,9 +27,11 @@ async function measure(t: Test, part: string, options: string, line = 'synod raf
   await bench('--draw');
   const read = (ending: string) => readFileSync(join(cwd, 'bench-results', `${part}.${ending}`), 'utf8');
   const { network, points }: SweepResult = JSON.parse(read('json'));
-  t.equal(read('svg').match(/<circle cx="\d+" cy="\d+"/g)?.length, points.length, 'the figure has every point');
+  const closedLoops = points.filter(({ rate }) => rate === undefined);
+  t.equal(read('svg').match(/<circle cx="\d+" cy="\d+"/g)?.length, closedLoops.length, 'the figure has every point');
   for (const text of [run.stdout, read('svg')]) t.match(text, network);
-  return { network, points: points.filter(({ system }) => system === line) };
+  const systems = [...new Set(points.map(({ system }) => system))];
+  return { network, systems, table: run.stdout, points: points.filter(({ system }) => system === line) };
 }
 
 // As root, the first run uses network namespaces.
@@ -81,6 +84,17 @@ t.test('users: every load gets its commits', async (t) => {
       [20, true],
     ],
   );
+});
+
+t.test('users: an open loop keeps its own pace, and only the chosen system runs', async (t) => {
+  const { points, systems, table } = await measure(t, 'users', '--systems raft --users 1 --rates 20 --warmup 0');
+  t.strictSame(systems, ['synod raft']);
+  t.match(table, /^synod raft, n=3 +20\/s +\d/m);
+
+  // A slow machine moves requests of the warm-up into the measurement, but it cannot add any.
+  const { transactions, seconds } = points.find(({ rate }) => rate === 20)!;
+  const dueMax = 2 * 20 * (seconds + PATIENCE_MS / 1_000);
+  t.ok(transactions >= 20 && transactions <= dueMax, `${transactions} transactions in ${seconds} s`);
 });
 
 t.test('distance: each pair of members has its own delay, and one command draws the figure', async (t) => {

@@ -5,6 +5,10 @@
 // A transaction counts when it is committed, in all three systems. CometBFT answers earlier, so its users also wait
 // until their transaction is in a block. A refused transaction is sent again, and its latency counts from the first
 // attempt. A phase begins and ends at a commit, so that a slow system's rate does not depend on where its blocks fall.
+//
+// In a closed loop, a user sends again as soon as it has its answer. In an open loop, requests fall due at random
+// times, whatever the system does. A free user takes the next one, and the latency counts from when it was due. So a
+// stall counts in full, even if it keeps all users busy.
 
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -13,6 +17,7 @@ import { connect, type Socket } from 'node:net';
 import { json } from 'node:stream/consumers';
 import type { Address } from '../../../daemon/config.ts';
 import { Histogram, type Quantiles } from './histogram.ts';
+import { SeededInputs } from './inputs.ts';
 import { pause } from './pause.ts';
 import type { Report } from './worker-report.ts';
 
@@ -29,6 +34,8 @@ export interface UsersTask {
   /** If true, a transaction counts only when one reader has got it from `/v1/deliver` of the first API. */
   readonly awaitsDelivery?: boolean;
   readonly users: number;
+  /** The requests that fall due in a second, in an open loop. Absent: a closed loop. */
+  readonly rate?: number;
   /** At least 32. */
   readonly transactionBytes: number;
   readonly warmupMs: number;
@@ -38,7 +45,7 @@ export interface UsersTask {
 export interface UsersResult {
   readonly transactions: number;
   readonly seconds: number;
-  /** Counted from the first attempt, so refusals add to it. */
+  /** Counted from the first attempt, or from when the request was due, so refusals add to it. */
   readonly latencyMs: Quantiles;
   /** Refusals and broken connections, from the warm-up on. */
   readonly refusals: number;
@@ -61,6 +68,7 @@ export async function runUsers(task: UsersTask, tell: (report: Report) => void):
 
   const prefix = randomBytes(4).toString('hex');
   const latency = new Histogram();
+  const schedule = task.rate === undefined ? null : new PoissonSchedule(task.rate);
   let serial = 0;
   let commits = 0;
   let refusals = 0;
@@ -70,8 +78,10 @@ export async function runUsers(task: UsersTask, tell: (report: Report) => void):
   const user = async (connection: Connection) => {
     const requestOf = requestsOf(task, connection.api);
     while (!isOver) {
+      const since = schedule === null ? performance.now() : await schedule.waitForNextRequest();
+      if (isOver) return;
+
       const name = prefix + String(serial++).padStart(NAME_BYTES - prefix.length, '0');
-      const since = performance.now();
       const inBlock = hasReader ? arrivals.expect(name) : null;
       while (!isTaken(task, await connection.ask(requestOf(name)))) {
         if (isOver) return;
@@ -116,6 +126,29 @@ export async function runUsers(task: UsersTask, tell: (report: Report) => void):
   await Promise.race([users, pause(PATIENCE_MS)]);
   const latencyMs = latency.quantiles();
   return { transactions: latencyMs.count, seconds, latencyMs, refusals, failedRounds: blocks?.failedRounds ?? 0 };
+}
+
+/** The times at which the requests of an open loop fall due. All systems get the same times for one rate. */
+class PoissonSchedule {
+  readonly #meanGapMs: number;
+  readonly #inputs: SeededInputs;
+  #lastDueAt: number | null = null;
+
+  constructor(rate: number) {
+    this.#meanGapMs = 1_000 / rate;
+    this.#inputs = new SeededInputs(`arrivals ${rate}`);
+  }
+
+  /** Reserves the next request, and waits until it is due. Returns the time from which its latency counts. */
+  async waitForNextRequest(): Promise<number> {
+    const gapMs = -Math.log(1 - this.#inputs.fraction()) * this.#meanGapMs;
+    const dueAt = (this.#lastDueAt ?? performance.now()) + gapMs;
+    this.#lastDueAt = dueAt;
+
+    if (dueAt > performance.now()) await pause(dueAt - performance.now());
+    // A timer may fire up to a millisecond early.
+    return Math.min(dueAt, performance.now());
+  }
 }
 
 /** Returns a function that makes the request for the transaction of a name. */
