@@ -30,8 +30,8 @@ export interface CatchUpResult {
   readonly verifyCpuSeconds: number;
 }
 
-export const n = 4;
-export const fifth = 'node-4';
+const n = 4;
+const fifth = 'node-4';
 const sampleMs = 100;
 const patienceMs = 20 * 60_000;
 
@@ -89,7 +89,7 @@ async function decidedBytes(cluster: BenchCluster): Promise<number> {
   return Number(/^synod_payload_decided_bytes_total (\d+)/m.exec(metrics)?.[1] ?? 0);
 }
 
-export async function catchUp(cluster: BenchCluster, height: number) {
+async function catchUp(cluster: BenchCluster, height: number) {
   cluster.startReplica(fifth, ['--observe']);
   let peakResidentBytes = 0;
   let cpuSeconds = 0;

@@ -8,6 +8,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type DistanceResult, distanceCaption, distanceTable } from './distance.ts';
+import { featuresTable } from './features.ts';
 import { median } from './harness/histogram.ts';
 import { mean } from './harness/regions.ts';
 import { whole } from './report.ts';
@@ -35,13 +36,17 @@ const STYLE = `text{font:13px system-ui,sans-serif;fill:#1f2328}rect{fill:#fff}.
 .note{font-size:11px}.middle{text-anchor:middle}.end{text-anchor:end}.grid{stroke:#8884}.best{stroke:#888;stroke-dasharray:2 4}
 @media(prefers-color-scheme:dark){text{fill:#e6edf3}rect{fill:#0d1117}}`;
 
-/** Writes a figure and a table beside each saved result in the directory. Returns the paths of the figures. */
+/**
+ * Writes a table beside each saved result in the directory, and a figure if the part has one.
+ * Returns the path of each figure, or else of the table.
+ */
 export function drawResults(directory: string): string[] {
-  const draw = <Result>(part: string, tableOf: (result: Result) => string, drawingOf: (result: Result) => string) => {
+  const draw = <Result>(part: string, tableOf: (result: Result) => string, drawingOf?: (result: Result) => string) => {
     const base = join(directory, part);
     if (!existsSync(`${base}.json`)) return [];
     const result: Result = JSON.parse(readFileSync(`${base}.json`, 'utf8')); // written by main.ts
     writeFileSync(`${base}.txt`, tableOf(result));
+    if (drawingOf === undefined) return [`${base}.txt`];
     writeFileSync(`${base}.svg`, drawingOf(result));
     return [`${base}.svg`];
   };
@@ -49,6 +54,7 @@ export function drawResults(directory: string): string[] {
     ...SWEEPS.flatMap((part) => draw(part, sweepTable, figureOf)),
     ...draw('distance', distanceTable, barsOf),
     ...draw('protocols', tradeOffsTable, tradeOffsFigure),
+    ...draw('features', featuresTable),
   ];
 }
 

@@ -26,7 +26,7 @@
 //   trade-offs.ts                             the six protocols side by side, for a lone user and for a crowd
 //   payments.ts, execution.ts                 signed payments up to their proved outcomes, and their execution
 //   evm.ts, state.ts                          other costs of applications (state.ts is a program of its own)
-//   readers.ts                                the delivery of transactions by HTTP
+//   features.ts, features/                    every feature through each interface, at two sizes
 //   capacity.ts                               the resources that a host needs
 //   age.ts                                    the chores of a node with a long history
 //   targets.ts, report.ts, figures.ts         the targets, the tables and the drawings
@@ -49,14 +49,13 @@ import { measureEvm } from './evm.ts';
 import { measureExecution } from './execution.ts';
 import { type FailoverResult, measureFailover } from './failover.ts';
 import { MEMBER_ATTACKS, type MemberAttack } from './faulty-member.ts';
+import { featuresTable, measureFeatures } from './features.ts';
 import { drawResults } from './figures.ts';
-import { measureFirstSync } from './first-sync.ts';
 import { makeDirectory, removeDirectory } from './harness/cluster.ts';
 import { isIsolated, isolate } from './harness/hosts.ts';
 import { hotSpots } from './harness/hot-spots.ts';
 import { findRivals } from './harness/systems.ts';
 import { measurePayments } from './payments.ts';
-import { measureReaders } from './readers.ts';
 import { asJson, asTables, describeMachine, loadNow, revisionNow } from './report.ts';
 import type { RunResult } from './run-result.ts';
 import { runScenario, type Scenario, type ScenarioResult } from './scenarios.ts';
@@ -87,13 +86,12 @@ const parts = [
   'siege',
   'member',
   'crowd',
-  'readers',
+  'features',
   'payments',
   'execution',
   'capacity',
   'evm',
   'age',
-  'first-sync',
   'distance',
   'protocols',
   ...SWEEPS,
@@ -106,7 +104,7 @@ const skippedInHaste: readonly string[] = [
   'siege',
   'member',
   'crowd',
-  'readers',
+  'features',
   'payments',
   'execution',
   'capacity',
@@ -118,13 +116,12 @@ const skippedInHaste: readonly string[] = [
 type Part = (typeof parts)[number];
 const withOwnTable: readonly Part[] = [
   'capacity',
-  'readers',
+  'features',
   'payments',
   'execution',
   'member',
   'evm',
   'age',
-  'first-sync',
   'distance',
   'protocols',
   ...SWEEPS,
@@ -148,6 +145,8 @@ interface Options {
   readonly chain?: number;
   readonly blocks?: number;
   readonly engine: Backend;
+  readonly rows?: readonly string[];
+  readonly seed: number;
   readonly users?: readonly number[];
   readonly rates?: readonly number[];
   readonly systems?: readonly SystemName[];
@@ -168,7 +167,7 @@ const wholeNumbers =
 
 const program = new Command('bench')
   .description('measure a whole cluster on this machine, beside the baselines that the machine sets')
-  .option('--quick', 'a few short runs in place of all of them')
+  .option('--quick', 'a few short runs in place of all of them; features: only the usual sizes')
   .addOption(new Option('--only <part...>', 'one or more parts').choices(parts))
   .option(
     '--seconds <n>',
@@ -195,16 +194,14 @@ const program = new Command('bench')
     wholeNumbers(0, 65_536),
   )
   .option('--chain <mib>', 'size of the chain for catch-up (default: 1024; quick: 64)', integerParser(1, 65_536))
-  .option(
-    '--blocks <n>',
-    'age: blocks of the older log (default: 1000000; quick: 100000); first-sync: of the chain (default: 30000)',
-    integerParser(1, 1e9),
-  )
+  .option('--blocks <n>', 'age: blocks of the older log (default: 1000000; quick: 100000)', integerParser(1, 1e9))
   .addOption(
     new Option('--engine <name>', 'age: the storage engine')
       .choices(['rocksdb', 'classic-level'] as const)
       .default('rocksdb' as const),
   )
+  .option('--rows <text...>', 'features: only the rows that contain one of these texts; saves no results')
+  .option('--seed <n>', 'features: the seed of the inputs', integerParser(0, 1e9), 1)
   .option(
     '--users <n...>',
     'links, users, ledger: the loads (default: 4 to 1500; 1 to 10000; 1 to 1000)',
@@ -236,7 +233,11 @@ const program = new Command('bench')
     integerParser(1, 99),
     1,
   )
-  .option('--results <dir>', 'links, users, distance, protocols: where their results are saved', 'bench-results')
+  .option(
+    '--results <dir>',
+    'links, users, distance, protocols, features: where their results are saved',
+    'bench-results',
+  )
   .option('--draw', 'measure nothing, and draw the saved results as SVG')
   .option('--json <file>', 'also write the results of the other parts to this file')
   .option('--profile <dir>', 'leave CPU profiles there, and print where the time went; slows the run')
@@ -366,7 +367,7 @@ async function printOwnTables(options: Options, seconds: number, wants: (part: P
     say('capacity');
     process.stdout.write(`${await measureCapacity(seconds)}\n\n`);
   }
-  if (wants('readers')) process.stdout.write(`${await measureReaders(seconds)}\n\n`);
+  if (wants('features')) await printFeatures(options);
   if (wants('payments')) process.stdout.write(`${await measurePayments(seconds)}\n\n`);
   if (wants('execution')) process.stdout.write(`${measureExecution(seconds)}\n\n`);
   // It needs geth, so it runs only if it is named.
@@ -374,11 +375,23 @@ async function printOwnTables(options: Options, seconds: number, wants: (part: P
   // It takes half an hour, so it too runs only if it is named.
   const blocks = options.blocks ?? (options.quick ? 100_000 : 1_000_000);
   if (only?.includes('age')) process.stdout.write(`${await measureAge({ blocks, engine: options.engine }, say)}\n\n`);
-  if (only?.includes('first-sync')) process.stdout.write(`${await measureFirstSync(options.blocks ?? 30_000)}\n\n`);
   if (wants('member'))
     process.stdout.write(
       `${await measureFaultyMember(options.attack ?? MEMBER_ATTACKS, { seconds, viewTimeoutMs }, say)}\n\n`,
     );
+}
+
+async function printFeatures({ rows, seed, quick, profile, results }: Options): Promise<void> {
+  const profileDirectory = profile === undefined ? null : resolve(profile);
+  const plan = { rows, seed, isUsualSizeOnly: quick === true, profileDirectory };
+  const result = await measureFeatures(plan, (what) => say(`features, ${what}`));
+  if (result.rows.length === 0) program.error(`--rows: no row contains ${rows?.join(' or ')}`);
+
+  process.stdout.write(`${featuresTable(result)}\n`);
+  if (profileDirectory !== null) process.stdout.write(hotSpots(profileDirectory));
+  if (result.rows.some(({ samples }) => samples.includes(null))) process.exitCode = 1;
+  // A few rows must not replace the whole table.
+  if (rows === undefined) save(results, 'features', result);
 }
 
 /** Saves a result, and draws it. */

@@ -34,7 +34,7 @@ type User = (transaction: Uint8Array) => Promise<unknown>;
 
 const whole = (value: number): string => value.toFixed(0);
 
-export async function withCluster(
+async function withCluster(
   measure: (cluster: BenchCluster) => Promise<string>,
   viewTimeoutMs: number | null = null,
 ): Promise<string> {
@@ -51,7 +51,7 @@ export async function withCluster(
   return await measure(cluster).finally(() => cluster.stop());
 }
 
-export function clientOf({ directory }: BenchCluster): Promise<Client> {
+function clientOf({ directory }: BenchCluster): Promise<Client> {
   const { genesis, replicas } = findNetwork({ network: directory });
   return connect({ genesis, replicas, key: SecretKey.generate() });
 }

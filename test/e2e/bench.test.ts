@@ -1,12 +1,14 @@
-// Runs the benchmarks `links`, `users`, `ledger`, `distance` and `protocols` at tiny sizes, and draws their results.
+// Runs the benchmarks `links`, `users`, `ledger`, `distance`, `protocols` and `features` at small sizes, and draws
+// their results.
 // A slow machine cannot break the bounds that are asserted.
 // Suite: release.
 
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { modulePath } from '../../daemon/process/project-files.ts';
 import type { DistanceResult } from '../../lab/bench/distance.ts';
+import type { FeaturesResult } from '../../lab/bench/features.ts';
 import { PATIENCE_MS } from '../../lab/bench/harness/http-users.ts';
 import { SHAPE } from '../../lab/bench/harness/relay.ts';
 import { MEMBER_LINE, OBSERVER_LINE, type SweepResult } from '../../lab/bench/sweeps.ts';
@@ -95,6 +97,29 @@ t.test('users: an open loop keeps its own pace, and only the chosen system runs'
   const { transactions, seconds } = points.find(({ rate }) => rate === 20)!;
   const dueMax = 2 * 20 * (seconds + PATIENCE_MS / 1_000);
   t.ok(transactions >= 20 && transactions <= dueMax, `${transactions} transactions in ${seconds} s`);
+});
+
+t.test('features: every row does its work at the usual size, and the table is saved', async (t) => {
+  const cwd = testdir(t);
+  const run = await synod('--only features --quick'.split(' '), { main: modulePath('lab/bench/main.ts'), cwd });
+  t.equal(run.code, 0, 'the run ends well', { stderr: run.stderr });
+
+  const read = (ending: string) => readFileSync(join(cwd, 'bench-results', `features.${ending}`), 'utf8');
+  const { rows }: FeaturesResult = JSON.parse(read('json'));
+  for (const { label, samples } of rows) t.ok((samples[0]?.units ?? 0) > 0, label);
+  t.equal(`${read('txt')}\n`, run.stdout);
+});
+
+t.test('features: one row can be repeated at both sizes, and does not replace the saved table', async (t) => {
+  const options = { main: modulePath('lab/bench/main.ts'), cwd: testdir(t) };
+  const run = await synod(['--only', 'features', '--rows', 'submit a batch (SDK)'], options);
+  t.equal(run.code, 0, 'the run ends well', { stderr: run.stderr });
+  t.equal(run.stdout.match(/ \((HTTP|SDK|command|node)\)/g)?.length, 1);
+  t.match(run.stdout, /^submit a batch \(SDK\), 100 \/ 1,000 tx +[\d,]+\/s +[\d,]+\/s +tx .* \d+\.\d\d$/m);
+  t.notOk(existsSync(join(options.cwd, 'bench-results')));
+
+  const unknown = await synod(['--only', 'features', '--rows', 'teleport'], options);
+  t.match(unknown, { code: 1, stderr: 'no row contains teleport' });
 });
 
 t.test('distance: each pair of members has its own delay, and one command draws the figure', async (t) => {

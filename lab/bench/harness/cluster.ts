@@ -23,7 +23,7 @@
 //   systems.ts                        CometBFT and etcd, for comparisons
 //   replica.ts, stand-ins.ts          ceiling runs
 //   changes.ts, ethereum.ts           signed epoch changes and Ethereum transactions
-//   forge.ts                          old logs
+//   forge.ts, inputs.ts               old logs, and seeded random inputs
 //   histogram.ts, process-stats.ts, turn-probe.ts, hot-spots.ts    the instruments
 
 import { mkdirSync, mkdtempSync, readFileSync, rmdirSync, rmSync, writeFileSync } from 'node:fs';

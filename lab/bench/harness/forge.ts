@@ -40,6 +40,8 @@ export interface ForgePlan extends Pick<StoreOptions, 'backend'>, Pick<LogOption
   /** The number of blocks to add. Each has one transaction. */
   readonly blocks: number;
   readonly transactionBytes: number;
+  /** Gets `transactionBytes`. Default: so many random bytes. */
+  readonly makeTransaction?: (bytes: number) => Bytes;
   readonly onBlock?: (height: number, bundle: SignedBundle) => void;
 }
 
@@ -65,7 +67,7 @@ export async function forgeBlocks(network: string, plan: ForgePlan): Promise<voi
   const records: LogRecord[] = [];
   for (let sequence = 1; sequence <= plan.blocks; sequence++) {
     const validUntil = asHeight(observer.height + VALID_BLOCKS);
-    const transactions = [randomBytes(plan.transactionBytes)];
+    const transactions = [(plan.makeTransaction ?? randomBytes)(plan.transactionBytes)];
     const payload = encodeBundlePayload({ client: client.publicKey, session, sequence, validUntil, transactions });
     const signature = client.signBundle(asHash(sha256(payload)));
     const bundle = assertDecoded(

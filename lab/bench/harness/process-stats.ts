@@ -25,10 +25,7 @@ const ticksPerSecond = clockTicks();
 export function usageOf(pid: number | undefined): Usage | null {
   if (pid === undefined) return null;
   try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
-    // The name of the process may hold anything, spaces and brackets included;
-    // after its last bracket the fields are plain.
-    const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+    const fields = readStatFields(pid);
     const resident = /^VmRSS:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/status`, 'latin1'));
     if (resident === null) return null;
     return {
@@ -38,6 +35,19 @@ export function usageOf(pid: number | undefined): Usage | null {
   } catch {
     return null;
   }
+}
+
+/** Returns the processor time of all children of this process that have ended. 0 without /proc. */
+export function endedChildrenCpuSeconds(): number {
+  if (!existsSync('/proc/self/stat')) return 0;
+  const fields = readStatFields(process.pid);
+  return (Number(fields[13]) + Number(fields[14])) / ticksPerSecond;
+}
+
+/** Returns the fields after the name of the process, which may hold anything, spaces and brackets included. */
+function readStatFields(pid: number): string[] {
+  const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
+  return stat.slice(stat.lastIndexOf(')') + 2).split(' ');
 }
 
 /** Returns the bytes that a process has read and written, with those of sockets and caches. 0 if that is unknown. */
