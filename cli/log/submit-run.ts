@@ -11,6 +11,7 @@
 //   - After the first failure, the sender sends nothing more.
 //   - No failure ends the printer. If standard output fails, the remaining lines go to standard error.
 //   - Every answer settles: a timeout or a signal closes the client, which rejects all that is pending.
+//   - Lines share a write only if their answers have arrived, so no line waits for a later transaction.
 //   - The queue is bounded, so endless input does not fill the memory.
 //
 // Example: line 11 of a pipe is too long. The sender stops. The printer waits for the receipts of lines 1 to 10, and
@@ -36,6 +37,8 @@ const UNPRINTED_BYTES_MAX = 16 << 20;
 /** After a signal, standard output gets this long to take the last lines. */
 const OUTPUT_GRACE_MS = 1_000;
 const OUTPUT_POLL_MS = 5;
+/** Lines share a write up to this size, which a pipe on Linux takes whole or not at all. */
+const WRITE_BYTES_MAX = 4_096;
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
 /** After these errors of `Client.submit`, the transaction can never be ordered. */
 const FINAL_REFUSALS: readonly string[] = ['expired', 'session-ended', 'bundle-invalid', 'control-refused'];
@@ -64,12 +67,14 @@ type Answer = { readonly receipt: Receipt } | { readonly replica: string } | { r
 interface Sent extends InputTransaction {
   /** Never rejects. */
   readonly answer: Promise<Answer>;
+  isAnswered: boolean;
 }
 
 export class SubmitRun {
   readonly #plan: SubmitPlan;
   readonly #unprinted: Sent[] = [];
   #unprintedBytes = 0;
+  #nextWrite: { readonly lines: string[]; bytes: number } = { lines: [], bytes: 0 };
   /** Resolved and replaced whenever a loop that waits for the other one may go on. */
   #progress = deferred<void>();
   #sender: 'sending' | 'sent-all' | 'stopped' = 'sending';
@@ -191,9 +196,13 @@ export class SubmitRun {
             return { replica: replica ?? 'a quorum' };
           }, fail)
         : client.submit(bytes).then((receipt) => ({ receipt }), fail);
-    const answer = submitted.finally(() => clearTimeout(timer));
+    const answer = submitted.finally(() => {
+      clearTimeout(timer);
+      sent.isAnswered = true;
+    });
 
-    this.#unprinted.push({ bytes, origin, answer });
+    const sent: Sent = { bytes, origin, answer, isAnswered: false };
+    this.#unprinted.push(sent);
     this.#unprintedBytes += bytes.length;
     this.#lastSent = origin;
     this.#reportProgress();
@@ -211,7 +220,11 @@ export class SubmitRun {
       }
 
       const { fields, words } = await this.#describeAnswer(sent);
-      await this.#printLine(this.#plan.json ? jsonForDisplay(fields) : words);
+      await this.#bufferLine(this.#plan.json ? jsonForDisplay(fields) : words);
+
+      // An outcome needs a further request, even if the receipt has arrived.
+      const isNextLineReady = this.#unprinted[1]?.isAnswered === true && this.#plan.wait !== 'outcome';
+      if (!isNextLineReady) await this.#printBufferedLines();
 
       this.#unprinted.shift();
       this.#unprintedBytes -= sent.bytes.length;
@@ -280,23 +293,34 @@ export class SubmitRun {
     return proven?.outcome;
   }
 
+  /** Adds a line to the next write. If the line does not fit, prints the earlier ones first. */
+  async #bufferLine(line: string): Promise<void> {
+    const bytes = Buffer.byteLength(line) + 1;
+    if (this.#nextWrite.bytes + bytes > WRITE_BYTES_MAX) await this.#printBufferedLines();
+    this.#nextWrite.lines.push(line);
+    this.#nextWrite.bytes += bytes;
+  }
+
   /** Prints to standard output, or to standard error once that has failed. */
-  async #printLine(line: string): Promise<void> {
+  async #printBufferedLines(): Promise<void> {
+    const { lines } = this.#nextWrite;
+    this.#nextWrite = { lines: [], bytes: 0 };
+
     if (this.#outputError === undefined)
       try {
-        return await this.#writeAndFlush(line);
+        return await this.#writeAndFlush(lines);
       } catch (error) {
         this.#outputError = error;
         // A reader that leaves has lost nothing that it wanted. So that is a failure only if input remains.
         if (!(error instanceof ReaderGone)) this.#stopSending(error);
         else if (this.#sender !== 'sent-all') this.#stopSending(outputClosedError());
       }
-    printNotice(line);
+    printNotice(lines);
   }
 
-  /** Resolves when the system has the line. A line in this process's buffer would be lost if the reader left. */
-  async #writeAndFlush(line: string): Promise<void> {
-    const written = writeLine(line);
+  /** Resolves when the system has the lines. A line in this process's buffer would be lost if the reader left. */
+  async #writeAndFlush(lines: readonly string[]): Promise<void> {
+    const written = writeLine(lines);
     if (process.stdout.writableLength === 0) return written;
 
     written.catch(() => undefined);
@@ -305,7 +329,7 @@ export class SubmitRun {
       await pause(OUTPUT_POLL_MS);
     }
     await written;
-    // This throws if the line has failed meanwhile.
+    // This throws if the write has failed meanwhile.
     await writeLine([]);
   }
 
