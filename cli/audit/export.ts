@@ -32,6 +32,7 @@ import { type OutputFile, overwriteOption, planOutput } from '../shared/output-f
 import { CHAIN_FILE, chainDataMode } from '../shared/proof-file.ts';
 import { integerParser } from '../shared/values.ts';
 
+const writeBytesMin = 1 << 16;
 const progressMs = 1_000;
 /** The limit for one read from the log. */
 const readBytesMax = 4 << 20;
@@ -168,7 +169,7 @@ interface ExportTotals {
 
 async function writeChain(file: OutputFile, chain: ExportedChain): Promise<void> {
   const totals: ExportTotals = { first: undefined, last: 0, transactions: 0, bytes: 0 };
-  await file.write(encodeChain(chain, totals), chainDataMode(chain.epochs()));
+  await file.write(joinIntoWrites(encodeChain(chain, totals)), chainDataMode(chain.epochs()));
 
   const summary = `${file.path}: blocks ${totals.first} to ${totals.last}, ${totals.transactions} transactions, ${totals.bytes} bytes`;
   const output = fstatSync(1);
@@ -176,6 +177,22 @@ async function writeChain(file: OutputFile, chain: ExportedChain): Promise<void>
   const isStandardOutput = output.dev === written.dev && output.ino === written.ino;
   if (isStandardOutput) printNotice(summary);
   else await writeLine(summary);
+}
+
+/** Yields the same bytes in larger pieces, because a write costs more than the encoding of a small block. */
+async function* joinIntoWrites(records: AsyncIterable<Bytes>): AsyncGenerator<Bytes> {
+  let pending: Bytes[] = [];
+  let pendingBytes = 0;
+  for await (const record of records) {
+    pending.push(record);
+    pendingBytes += record.length;
+    if (pendingBytes < writeBytesMin) continue;
+
+    yield concatAll(pending);
+    pending = [];
+    pendingBytes = 0;
+  }
+  yield concatAll(pending);
 }
 
 /** Yields the file up to the first certificate at or above `to`, or until the blocks end. Counts in `totals`. */
