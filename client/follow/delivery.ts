@@ -40,12 +40,13 @@ export function* transactionsAfter(after: ReaderPosition, block: DeliveredBlock)
   let count = 0;
   for (const { client, transactions } of block.bundles ?? []) {
     let submitter: string | undefined;
-    for (const data of transactions) {
-      count += 1;
-      if (count <= skipped || !isForApp(data)) continue;
+    for (let index = Math.max(0, skipped - count); index < transactions.length; index++) {
+      const data = transactions[index]!; // below the length
+      if (!isForApp(data)) continue;
       submitter ??= toHex(client);
-      yield { position: positionAt(count), height, time, submitter, data };
+      yield { position: positionAt(count + index + 1), height, time, submitter, data };
     }
+    count += transactions.length;
   }
 }
 

@@ -59,7 +59,7 @@ export interface KnownHistory {
    * Epoch proofs that the verifier knows, such as `client.epochs.proofs`.
    * Keys of the epochs that they end certify nothing.
    *
-   * Experimental: `client.epochs` itself, whose proofs are not verified again. The call does not change that object.
+   * The proofs of `client.epochs` itself are not verified again. The call does not change that object.
    */
   readonly epochs?: readonly Bytes[] | EpochChain;
   /** Hashes of the accepted recoveries. [REC-49] A client takes answers only from a chain that has them all. */

@@ -226,7 +226,7 @@ async function verifyReceiptOrAnswer(
 
   const { epochs, recoveries } = verifier;
   throwIfEpochsRefused(addEpochProofsInOrder(epochs, file.epochs.map(hexToBytes)));
-  const known = { epochs: epochs.proofs, recoveries };
+  const known = { epochs, recoveries };
   const { lines, fields } = await answerVerifiers[file.kind]({ ...verifier, file, text, known });
   return withTrustAssumptions(epochs.last.epoch, verifier, [...lines, 'signed by a quorum'], fields);
 }
