@@ -4,8 +4,8 @@
 // The table gives the processor time for one unit of work at both sizes. A gap shows in two ways: that time grows with
 // the size, or it is far above that of a neighbouring row. Processor time stays meaningful on a busy machine.
 //
-// Each size gets a new network, so neither profits from code that the other has made V8 compile. A row that fails is
-// reported, and the others still run.
+// Each size gets a new network, so neither profits from code that the other has made V8 compile. If a row or a network
+// fails, the table says so, and the other rows still run.
 
 import type { Feature, Group, Sample } from './features/feature.ts';
 import { history } from './features/history.ts';
@@ -79,6 +79,11 @@ export async function measureFeatures(plan: FeaturesPlan, say: (what: string) =>
 }
 
 async function measureGroup(group: Group, plan: FeaturesPlan, say: (what: string) => void): Promise<FeatureRow[]> {
+  const reportFailureOf = (what: string) => (error: unknown) => {
+    say(`${what} has failed: ${String(error)}`);
+    return null;
+  };
+
   const rows = new Map<Feature, FeatureRow>();
   for (const feature of group.features) {
     const label = labelOf(feature, group);
@@ -91,15 +96,17 @@ async function measureGroup(group: Group, plan: FeaturesPlan, say: (what: string
     if (due.length === 0) continue;
 
     const inputs = new SeededInputs(`${plan.seed} ${scale}`);
-    const site = await group.start({ inputs, profileDirectory: plan.profileDirectory }, scale);
+    const options = { inputs, profileDirectory: plan.profileDirectory };
+    const site = await group.start(options, scale).catch(reportFailureOf('the start of a network'));
+    if (site === null) {
+      for (const [, { samples }] of due) samples.push(null);
+      continue;
+    }
+
     try {
       for (const [feature, { label, samples }] of due) {
         say(`${label}: the ${scale === 1 ? 'usual' : 'large'} size`);
-        const sample = await feature.measure(site, scale * (feature.size?.[0] ?? 1)).catch((error: unknown) => {
-          say(`${label} has failed: ${String(error)}`);
-          return null;
-        });
-        samples.push(sample);
+        samples.push(await feature.measure(site, scale * (feature.size?.[0] ?? 1)).catch(reportFailureOf(label)));
         await site.closeClients();
       }
     } finally {

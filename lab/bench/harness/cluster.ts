@@ -46,7 +46,8 @@ import type { StandIns } from './stand-ins.ts';
 
 export const daemon = modulePath('cli/main.ts');
 const standInReplica = modulePath('lab/bench/harness/replica.ts');
-const readyMsMax = 20_000;
+/** The members share this machine's processors, so more of them take longer to start. */
+const readyMs = { least: 20_000, perMember: 5_000 } as const;
 const attemptsMax = 4;
 const logLinesMax = 30;
 
@@ -176,7 +177,7 @@ export class BenchCluster {
 
   /** Resolves when these nodes report that they are ready. */
   async ready(names = this.names): Promise<void> {
-    const deadline = performance.now() + readyMsMax;
+    const deadline = performance.now() + this.#readyMsMax;
     for (const name of names) {
       while ((await this.status(name))?.ready !== true) {
         if (!this.#started.has(name)) throw new Error(`bench: ${name} did not start`);
@@ -186,10 +187,14 @@ export class BenchCluster {
     }
   }
 
+  get #readyMsMax(): number {
+    return Math.max(readyMs.least, readyMs.perMember * this.names.length);
+  }
+
   async #whyNotReady(name: string): Promise<string> {
     const reason = (await this.status(name))?.reason?.message ?? 'no answer';
     const log = readFileSync(this.logOf(name), 'utf8').split('\n').slice(-logLinesMax).join('\n');
-    return `bench: ${name} was not ready in ${readyMsMax} ms (${reason}); its log ends with\n${log}`;
+    return `bench: ${name} was not ready in ${this.#readyMsMax} ms (${reason}); its log ends with\n${log}`;
   }
 
   /** Returns the log's path. If there are profiles, the log is stored with them, because it helps to explain them. */
