@@ -268,8 +268,8 @@ export class Submitter implements ReceiptWaiter, BundleSender {
 
   /** [PACE-7] Returns how long a bundle may wait for returning users. On a long path, bundles are paced instead. */
   #gatheringMsMax(): number {
-    const halfHeartbeatMs = this.#replica.document.parameters.heartbeatMs / 2;
-    return this.#shortestMs <= halfHeartbeatMs && this.#parts.uplink.isFree ? halfHeartbeatMs : 0;
+    const { heartbeatMs } = this.#replica.document.parameters;
+    return this.#shortestMs <= heartbeatMs && this.#parts.uplink.isFree ? heartbeatMs / 2 : 0;
   }
 
   onAdmission(digest: Hash, code: TrackerCode, final: boolean): void {

@@ -85,13 +85,13 @@ export function updateBlockHold({ chain, pacing, now }: SharedState, bundles: It
 /** [PACE-7] Notes that the head of the chain has just been decided, so that its users may be about to return. */
 export function expectReturningUsers(s: SharedState, bareRoundMs: number): void {
   const { pacing, parameters, chainState, now } = s;
-  const halfHeartbeatMs = parameters.heartbeatMs / 2;
-  const isNear = bareRoundMs <= GATHERING_ROUND_MS_MAX && pacing.votingMs <= halfHeartbeatMs && !wasUplinkFull(s);
+  const { heartbeatMs } = parameters;
+  const isNear = bareRoundMs <= GATHERING_ROUND_MS_MAX && pacing.votingMs <= heartbeatMs && !wasUplinkFull(s);
 
   const answered = chainState.head.header.transactionCount;
   recordDecision(
     pacing.gathering,
-    { answered, roundMs: pacing.votingMs, waitMsMax: isNear ? halfHeartbeatMs : 0 },
+    { answered, roundMs: pacing.votingMs, waitMsMax: isNear ? heartbeatMs / 2 : 0 },
     now,
   );
 }
