@@ -67,8 +67,8 @@ export interface Gathering {
   nextRest: number;
 }
 
-export interface Decision {
-  /** The number of its transactions. */
+export interface AnsweredRound {
+  /** The number of decided transactions. */
   readonly answered: number;
   /** The usual time from sending to the decision. */
   readonly roundMs: number;
@@ -76,7 +76,7 @@ export interface Decision {
   readonly waitMsMax: number;
 }
 
-export interface Backlog {
+export interface Unanswered {
   /** The transactions that could leave now. */
   readonly waiting: number;
   readonly undecided: number;
@@ -90,7 +90,7 @@ export const newGathering = (): Gathering => ({
 });
 
 /** Judges the last wait, and begins to expect the answered users, unless waits have stopped paying. */
-export function recordDecision(g: Gathering, { answered, roundMs, waitMsMax }: Decision, now: number): void {
+export function recordDecision(g: Gathering, { answered, roundMs, waitMsMax }: AnsweredRound, now: number): void {
   const expected = g.unanswered;
   if (g.stage.name === 'released') judgeWait(g, g.stage, now);
   g.unanswered = Math.max(0, expected - answered);
@@ -128,7 +128,7 @@ function judgeWait(g: Gathering, { at, gathered, arrivalRate }: Released, now: n
 }
 
 /** Notes the backlog, and returns until when its waiting transactions are held. `now` means that they may leave. */
-export function updateHold(g: Gathering, { waiting, undecided }: Backlog, now: number): number {
+export function updateHold(g: Gathering, { waiting, undecided }: Unanswered, now: number): number {
   const { stage } = g;
   const hasArrivals = waiting + undecided > g.unanswered;
   g.unanswered = waiting + undecided;
