@@ -34,8 +34,11 @@ const LAG = { usualMs: 10, factor: 8 } as const;
 /** The usual voting time is a moving average, which each block moves by its difference divided by this. */
 const VOTING_SMOOTHING = 4;
 
-/** [PACE-7] Users are awaited only if a round without queues takes at most this long, in ms. */
-const GATHERING_ROUND_MS_MAX = 10;
+/**
+ * [PACE-7] Users are awaited only if a round without queues takes at most `ms`. A busy processor lengthens even the
+ * shortest round trip, so `busyMs` is allowed if the real round takes twice as long.
+ */
+const GATHERING_ROUND = { ms: 10, busyMs: 20 } as const;
 
 export interface Pace {
   /** [PACE-7] The end of the wait for returning users. */
@@ -86,7 +89,8 @@ export function updateBlockHold({ chain, pacing, now }: SharedState, bundles: It
 export function expectReturningUsers(s: SharedState, bareRoundMs: number): void {
   const { pacing, parameters, chainState, now } = s;
   const { heartbeatMs } = parameters;
-  const isNear = bareRoundMs <= GATHERING_ROUND_MS_MAX && pacing.votingMs <= heartbeatMs && !wasUplinkFull(s);
+  const nearMs = Math.max(GATHERING_ROUND.ms, Math.min(GATHERING_ROUND.busyMs, pacing.votingMs / 2));
+  const isNear = bareRoundMs <= nearMs && pacing.votingMs <= heartbeatMs && !wasUplinkFull(s);
 
   const answered = chainState.head.header.transactionCount;
   recordDecision(
