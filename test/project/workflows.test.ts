@@ -25,3 +25,12 @@ t.test('the workflows call only scripts that package.json has', async (t) => {
     [],
   );
 });
+
+t.test('every action is pinned to a commit, because a tag can be moved', async (t) => {
+  const used = workflows.flatMap((path) => readFileSync(path, 'utf8').match(/(?<=uses: ).*/g) ?? []);
+  t.ok(used.length > 0);
+  t.strictSame(
+    used.filter((action) => !/^[\w/-]+@[0-9a-f]{40} # v\d+\.\d+\.\d+$/.test(action)),
+    [],
+  );
+});
