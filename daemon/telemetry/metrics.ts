@@ -4,10 +4,10 @@
 // Callers report times in milliseconds, under names that end in _ms. Those series are exported as _seconds, the base
 // unit of Prometheus.
 //
-// Events are counted when they happen, in plain numbers (fast-histogram.ts). The state of the replica, such as its
+// Events are counted when they happen, in plain numbers. The state of the replica, such as its
 // height, is read from `explain` at each scrape, and so costs nothing in between.
 
-import { Counter, collectDefaultMetrics, Gauge, Registry } from 'prom-client';
+import { Counter, collectDefaultMetrics, Gauge, Histogram, Registry } from 'prom-client';
 import { assert } from '../../protocol/base/assert.ts';
 import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import {
@@ -21,7 +21,7 @@ import {
 import { isPeerResponsive } from '../inspect/why/diagnosis.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import { LoopDelays } from '../process/event-loop-delay.ts';
-import { FastHistogram, LabelledCells, type Labels } from './fast-histogram.ts';
+import { LabelledCells, type Labels } from './labelled-cells.ts';
 import type { ReaderLag } from './reader-lag.ts';
 import { consensusGauges, type SeriesShape, seriesTable, slowSeconds } from './series.ts';
 
@@ -43,7 +43,8 @@ interface GaugeSeries {
 
 interface HistogramSeries {
   readonly type: 'histogram';
-  readonly metric: FastHistogram;
+  readonly cells: LabelledCells<Labels>;
+  readonly metric: Histogram;
 }
 
 type Series = (CounterSeries | GaugeSeries | HistogramSeries) & {
@@ -100,8 +101,8 @@ export class Metrics implements Meter {
   }
 
   observe(name: string, value: number, labels: Labels = NO_LABELS): void {
-    const { metric, scale } = this.#getSeries(name, 'histogram');
-    metric.add(labels, value * scale);
+    const { metric, cells, scale } = this.#getSeries(name, 'histogram');
+    metric.observe(cells.getOrCreate(labels), value * scale);
   }
 
   /** Returns a counter's sum over all labels. */
@@ -306,7 +307,8 @@ export class Metrics implements Meter {
       case 'histogram':
         return {
           type: shape.type,
-          metric: new FastHistogram({ ...options, buckets: [...(shape.buckets ?? slowSeconds)] }),
+          cells: new LabelledCells(labelNames, (labels) => labels),
+          metric: new Histogram({ ...options, buckets: [...(shape.buckets ?? slowSeconds)] }),
         };
     }
   }

@@ -21,7 +21,7 @@
 // reports agree, and node-0 records an incident that names node-1. Five seconds after all is well again, the polling
 // ends.
 //
-// The other files are the Prometheus metrics (metrics.ts, fast-histogram.ts) and the log lines (logging.ts,
+// The other files are the Prometheus metrics (metrics.ts, labelled-cells.ts) and the log lines (logging.ts,
 // log-output.ts).
 
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
