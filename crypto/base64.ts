@@ -5,28 +5,9 @@
 // text of a proof and keep it valid.
 
 import type { Bytes } from './bytes.ts';
-import { platformCodecsFor } from './platform-codecs.ts';
+import { decodeTextInto, encodeText } from './codecs.ts';
 
-const alphabet = 'ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/';
-const NO_LETTER = 255;
-/** The value of each letter, by its character code. */
-const valueOfCode = new Uint8Array(128).fill(NO_LETTER);
-for (const [value, letter] of [...alphabet].entries()) valueOfCode[letter.charCodeAt(0)] = value;
-
-export function toBase64(bytes: Bytes): string {
-  const codecs = platformCodecsFor(bytes);
-  if (codecs !== undefined) return codecs.encode(bytes, 'base64');
-
-  let out = '';
-  for (let i = 0; i < bytes.length; i += 3) {
-    const group = bytes[i]! * 0x10000 + (bytes[i + 1] ?? 0) * 0x100 + (bytes[i + 2] ?? 0);
-    const left = bytes.length - i;
-    out += alphabet[group >> 18]! + alphabet[(group >> 12) & 63]!;
-    out += left > 1 ? alphabet[(group >> 6) & 63]! : '=';
-    out += left > 2 ? alphabet[group & 63]! : '=';
-  }
-  return out;
-}
+export const toBase64 = (bytes: Bytes): string => encodeText(bytes, 'base64');
 
 function paddingOf(text: string): number {
   if (text.endsWith('==')) return 2;
@@ -43,26 +24,6 @@ export function decodeBase64(text: string, allocate: (length: number) => Bytes):
   if (text.length % 4 !== 0) return undefined;
   const padding = paddingOf(text);
   const out = allocate((text.length / 4) * 3 - padding);
-
-  const codecs = platformCodecsFor(out);
-  if (codecs !== undefined) {
-    codecs.decodeInto(out, text, 'base64');
-    return codecs.encode(out, 'base64') === text ? out : undefined;
-  }
-
-  let at = 0;
-  let held = 0;
-  let bits = 0;
-  for (let i = 0; i < text.length - padding; i++) {
-    const value = valueOfCode[text.charCodeAt(i)] ?? NO_LETTER;
-    if (value === NO_LETTER) return undefined;
-    held = ((held << 6) | value) & 0xffff;
-    bits += 6;
-    if (bits >= 8) {
-      bits -= 8;
-      out[at++] = (held >> bits) & 0xff;
-    }
-  }
-  if ((held & ((1 << bits) - 1)) !== 0) return undefined;
-  return out;
+  decodeTextInto(out, text, 'base64');
+  return toBase64(out) === text ? out : undefined;
 }

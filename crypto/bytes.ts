@@ -4,7 +4,7 @@
 // The comparisons stop at the first difference. So they are for public values, such as hashes and public keys, and
 // never for secrets.
 
-import { platformCodecsFor } from './platform-codecs.ts';
+import { decodeTextInto, encodeText } from './codecs.ts';
 
 /** An immutable-by-convention byte string. Buffers are accepted, since a Buffer is a Uint8Array. */
 export type Bytes = Uint8Array;
@@ -39,32 +39,7 @@ export function compareBytes(a: Bytes, b: Bytes): number {
   return a.length - b.length;
 }
 
-const digits = ascii('0123456789abcdef');
-const HEX_PIECE_BYTES = 32;
-/**
- * Reused buffer. A string made in one call is flat.
- * A string that grows digit by digit is a tree, expensive to hash, compare and keep.
- */
-const hexCodes: number[] = new Array<number>(2 * HEX_PIECE_BYTES).fill(0);
-
-export function toHex(bytes: Bytes): string {
-  const codecs = platformCodecsFor(bytes);
-  if (codecs !== undefined) return codecs.encode(bytes, 'hex');
-
-  let out = '';
-  for (let start = 0; start < bytes.length; start += HEX_PIECE_BYTES) {
-    const length = Math.min(HEX_PIECE_BYTES, bytes.length - start);
-    for (let i = 0; i < length; i++) {
-      const byte = bytes[start + i]!;
-      hexCodes[2 * i] = digits[byte >> 4]!;
-      hexCodes[2 * i + 1] = digits[byte & 0xf]!;
-    }
-    const codes = length === HEX_PIECE_BYTES ? hexCodes : hexCodes.slice(0, 2 * length);
-    const piece = String.fromCharCode.apply(null, codes);
-    out = start === 0 ? piece : out + piece;
-  }
-  return out;
-}
+export const toHex = (bytes: Bytes): string => encodeText(bytes, 'hex');
 
 /**
  * Decodes hex of either case and even length, or returns undefined.
@@ -78,20 +53,9 @@ export function fromHex(text: string): Bytes | undefined {
 export function decodeHex(text: string, allocate: (length: number) => Bytes): Bytes | undefined {
   if (text.length % 2 !== 0 || !/^[0-9a-fA-F]*$/.test(text)) return undefined;
   const out = allocate(text.length / 2);
-
-  const codecs = platformCodecsFor(out);
-  if (codecs !== undefined) {
-    codecs.decodeInto(out, text, 'hex');
-    return out;
-  }
-
-  for (let i = 0; i < out.length; i++)
-    out[i] = (valueOfDigit(text.charCodeAt(2 * i)) << 4) | valueOfDigit(text.charCodeAt(2 * i + 1));
+  decodeTextInto(out, text, 'hex');
   return out;
 }
-
-/** The low four bits of the character code are the value for 0 to 9, and 1 to 6 for a to f in either case. */
-const valueOfDigit = (code: number): number => (code & 0xf) + (code > 0x39 ? 9 : 0);
 
 /** ASCII text to bytes; throws on anything else, since every caller passes a literal. */
 export function ascii(text: string): Bytes {

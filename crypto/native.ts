@@ -72,8 +72,6 @@ function importKey(raw: Buffer): node.KeyObject | undefined {
 }
 
 function createHashFunction(algorithm: 'sha256' | 'sha512', length: number): (bytes: Bytes) => Bytes {
-  // One-shot hashing came with Node 20.12.
-  if (typeof node.hash !== 'function') return (bytes) => node.createHash(algorithm).update(bytes).digest();
   return (bytes) => {
     // A latin-1 string is the cheapest way out of OpenSSL: on Node 20.20, 64 bytes in, this takes half the time of the
     // 'buffer' encoding, and the result lies on the JavaScript heap instead of pinning a slice of Buffer's pool.

@@ -19,8 +19,9 @@
 //   note.ts                    the signed text format of checkpoints
 //   encrypt.ts                 encryption of a secret key under a passphrase
 //   signature-pool.ts          verification of many signatures on other threads
-//   crc32.ts                   the checksum against faults of disks
-//   bytes.ts, base64.ts, utf8.ts, cache.ts: helpers. "Portable" in a file's comment means that it uses no API of Node.
+//   crc32.ts                   the checksum against faults of disks; portable-crc32.ts needs no zlib
+//   bytes.ts, base64.ts, codecs.ts, utf8.ts, cache.ts: helpers
+// "Portable" in a file's comment means that it also runs in a browser.
 
 import type { Bytes } from './bytes.ts';
 

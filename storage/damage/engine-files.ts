@@ -21,7 +21,7 @@
 // the start of the file, and all records of the first half are saved.
 
 import { type Bytes, concat } from '../../crypto/bytes.ts';
-import { CASTAGNOLI, crc32c } from '../../crypto/crc32.ts';
+import { CASTAGNOLI, crc32c } from '../../crypto/portable-crc32.ts';
 import type { KvEntry } from '../kv.ts';
 
 /** One version of a key. Deletions are left out. */

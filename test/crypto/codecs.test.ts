@@ -1,4 +1,4 @@
-// Hex and base64 must accept the same texts with the codecs of Node, with those of a browser, and with none.
+// Hex and base64 must accept the same texts in Node and in a browser.
 // Suite: long.
 
 import { runInNewContext } from 'node:vm';
@@ -41,24 +41,19 @@ const contents = `
     const bytes = decode(text);
     return bytes ? new Uint8Array(bytes.buffer).join() + ' ' + encode(bytes.subarray(1)) : 'refused';
   });`;
-const { outputFiles } = buildSync({
-  stdin: { contents, resolveDir: projectPath('crypto') },
-  bundle: true,
-  write: false,
-});
-const program = `${outputFiles[0]!.text}; results`;
+function programFor(platform: 'node' | 'browser'): string {
+  const stdin = { contents, resolveDir: projectPath('crypto') };
+  const { outputFiles } = buildSync({ stdin, platform, format: 'iife', bundle: true, write: false });
+  return `${outputFiles[0]!.text}; results`;
+}
 
-t.test("with Node's codecs", async (t) => {
-  t.strictSame([...runInNewContext(program, { Buffer })], expected);
-});
-
-t.test('without any codecs', async (t) => {
-  t.strictSame([...runInNewContext(`delete Uint8Array.prototype.setFromBase64; ${program}`)], expected);
+t.test('in Node', async (t) => {
+  t.strictSame([...runInNewContext(programFor('node'), { Buffer })], expected);
 });
 
-t.test("with a browser's codecs", async (t) => {
+t.test('in a browser', async (t) => {
   const browser = await launchBrowser();
   t.teardown(() => browser.close());
   const page = await browser.newPage();
-  t.strictSame(await page.evaluate(program), expected);
+  t.strictSame(await page.evaluate(programFor('browser')), expected);
 });
