@@ -12,12 +12,12 @@ import { usageError } from '../shared/errors.ts';
 import { readBoundedFile } from '../shared/input-files.ts';
 import type { KnownReplica } from '../shared/network.ts';
 import { formatUrlHost } from '../shared/options.ts';
-import { arePortsFree, findFreePortRange, portsOf } from '../shared/ports.ts';
+import { arePortsFree, claimFreePortRange, portsOf } from '../shared/ports.ts';
 
 const HOST = '127.0.0.1';
 const POLL_MS = 100;
 
-const rpcUrlsOf = (setup: DriverSetup, all: readonly string[][]): string[] =>
+export const rpcUrlsOf = (setup: DriverSetup, all: readonly string[][]): string[] =>
   all.map((args) => readOptions(args, setup.rpcPort)).map(({ host, port }) => `http://${formatUrlHost(host)}:${port}`);
 
 /** Returns the settings of a new network. They name the file of `--genesis`, if there is one. */
@@ -32,12 +32,13 @@ export const devSettingsOf = (setup: DriverSetup, args: readonly string[]) =>
     return { ...setup.devSettings, genesisSha256 };
   });
 
-/** Gives each replica its own port for the RPC: the usual one and those above it, if they are free. */
+/** Gives each replica its own port for the RPC: if preferred and free, the usual one and those above it. */
 export async function assignRpcPorts(
   setup: DriverSetup,
   settings: string,
   all: readonly string[][],
   replicas: readonly KnownReplica[],
+  prefersUsualPorts: boolean,
 ) {
   await wrapDriverErrors(() => {
     setup.checkSettings(settings);
@@ -45,8 +46,9 @@ export async function assignRpcPorts(
     checkGenesisFile(settings, genesis);
   });
 
-  const isUsual = process.env.SYNOD_PORTS === undefined && (await arePortsFree(HOST, setup.rpcPort, all.length));
-  const first = isUsual ? setup.rpcPort : await findFreePortRange(HOST, all.length, portsOf(replicas));
+  const isUsual =
+    prefersUsualPorts && process.env.SYNOD_PORTS === undefined && (await arePortsFree(HOST, setup.rpcPort, all.length));
+  const first = isUsual ? setup.rpcPort : await claimFreePortRange(HOST, all.length, portsOf(replicas));
   const local = all.map((args, index) => ['--rpc', `${HOST}:${first + index}`, ...args]);
 
   if (new Set(rpcUrlsOf(setup, local)).size === all.length) return local;

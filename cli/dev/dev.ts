@@ -16,34 +16,46 @@
 // Example: `synod dev --app ledger.js --watch` starts four replicas, each with its own process of ledger.js. After each
 // edit of the file, they execute the chain again under the new code (dev-watch.ts).
 //
-// The other files: dev-driver.ts helps with geth and ABCI, dev-inspect.ts opens a debugger, and demo.ts is a scripted
-// demonstration.
+// With `--json`, the logs go to standard error, and standard output gets one line for a test in any language.
+//
+// `synod/testing` (testing.ts) shares these files with the command:
+//   dev-network.ts   creates a network, and plans its processes
+//   dev-access.ts    gives a permissioned chain its issuer, token and grants
+//   dev-serving.ts   runs the processes, and waits until they serve
+//   dev-reaper.ts    cleans up after a SIGKILL
+//   dev-driver.ts    helps with geth and ABCI
+// dev-inspect.ts opens a debugger, and demo.ts is a scripted demonstration.
 
 import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { Command } from 'commander';
-import { modulePath, resolveAppModule } from '../../daemon/process/project-files.ts';
+import { resolveAppModule } from '../../daemon/process/project-files.ts';
 import { deferred } from '../../daemon/shared/deferred.ts';
-import { chainFactsOf } from '../../hosting/process/host.ts';
-import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
-import {
-  appSettingsOption,
-  loadDriverParameters,
-  probeAppCode,
-  readAppSettings,
-  resolveGenesisApp,
-} from '../genesis/app-option.ts';
-import { describeExit, END_SIGNALS, formatLogEntry, LocalCluster, type LogEntry } from '../shared/cluster.ts';
+import { appSettingsOption, probeAppCode, readAppSettings } from '../genesis/app-option.ts';
+import { parseParameters } from '../genesis/init.ts';
+import { describeExit, END_SIGNALS, formatLogEntry, type LogEntry } from '../shared/cluster.ts';
 import { checkDriver, loadDriverSetup } from '../shared/drivers.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
-import { findGenesis, findNetwork, type KnownReplica } from '../shared/network.ts';
-import { CONFIG_FILE, createLocalNetwork, GENESIS_FILE } from '../shared/network-files.ts';
-import { type OptionsOf, protocolOption, replicaCountOf, replicasHelp } from '../shared/options.ts';
-import { commandLine, type Lines, paletteFor, printNotice, ReaderGone, writeLine } from '../shared/output.ts';
+import { findGenesis, type KnownReplica } from '../shared/network.ts';
+import { GENESIS_FILE } from '../shared/network-files.ts';
+import { type OptionsOf, paramOption, protocolOption, replicaCountOf, replicasHelp } from '../shared/options.ts';
+import {
+  commandLine,
+  type Lines,
+  paletteFor,
+  printNotice,
+  ReaderGone,
+  writeJson,
+  writeLine,
+} from '../shared/output.ts';
 import { integerParser } from '../shared/values.ts';
-import { assignRpcPorts, awaitRpcWelcomeLines, devSettingsOf } from './dev-driver.ts';
-import { chooseDebugTarget, DEFAULT_INSPECT_PORT, printDebuggerAddresses } from './dev-inspect.ts';
+import { hasDevAccess } from './dev-access.ts';
+import { awaitRpcWelcomeLines } from './dev-driver.ts';
+import { DEFAULT_INSPECT_PORT, printDebuggerAddresses } from './dev-inspect.ts';
+import { appArgumentsFor, createDevNetwork, planDevProcesses } from './dev-network.ts';
+import { Reaper } from './dev-reaper.ts';
+import { DevCluster, SERVING_TIMEOUT_MS } from './dev-serving.ts';
 import { replayOnEdits, requireReplayable } from './dev-watch.ts';
 
 const define = () =>
@@ -70,6 +82,11 @@ const define = () =>
       'a new network uses consecutive ports from this one on, two for each replica (default: any free ports)',
       integerParser(1, 65_000),
     )
+    .addOption(paramOption())
+    .option(
+      '--permissioned',
+      'a new network gets an issuer, and a token with a grant, which the file `tokens` in its directory holds',
+    )
     .option(
       '--app <module>',
       'run this application on every replica: the path of a JavaScript module, `evm` for geth, or `abci` for an ' +
@@ -89,6 +106,12 @@ const define = () =>
       `the port of the replica's debugger; the application uses the next port (default: ${DEFAULT_INSPECT_PORT})`,
       integerParser(1024, 65_534),
     )
+    .option(
+      '--json',
+      'when every replica serves, print one line of JSON with the addresses, process ids and token, and print the ' +
+        'logs to standard error (experimental; docs/how-to/test-a-ledger.md)',
+    )
+    .option('--with-parent', 'stop when standard input ends, so that the network never outlives a test')
     .addHelpText(
       'after',
       `
@@ -98,6 +121,7 @@ Examples:
   $ synod dev
   $ synod dev --network net --replicas 7
   $ synod dev --protocol multi-paxos
+  $ synod dev --json --with-parent --permissioned
   $ synod dev --app ledger.js --watch
   $ synod dev --app ledger.js --inspect
   $ synod dev --app evm
@@ -119,24 +143,27 @@ async function runDevNetwork(
     throw usageError('--watch needs --app with a module of your own');
   await checkDriver(module, appArgumentsFor(0, args));
 
+  // The command asks only its own replicas, with the tokens in their directory.
+  delete process.env.SYNOD_TOKEN_FILE;
+
   // No default: the keys in the current folder may already run on other hosts.
   const given = options.network;
   const directory = given ?? join(mkdtempSync(join(tmpdir(), 'synod-dev-')), 'net');
-  const { protocol, basePort } = options;
+  const temporaryFolder = given === undefined ? dirname(directory) : null;
+  // A program that has the process ids may pause a replica.
+  const reaper = options.json ? new Reaper(temporaryFolder) : null;
 
   try {
     if (existsSync(join(directory, GENESIS_FILE))) {
       requireSameNetwork(directory, options, command.getOptionValueSource('protocol') === 'cli');
     } else {
-      const setup = await loadDriverSetup(module);
-      const local = { settings: setup && (await devSettingsOf(setup, args)), options: appArgumentsFor(0, args) };
-      const parameters = { ...(await loadDriverParameters(options)) };
-      const plan = { directory, name: 'dev', protocol, parameters, app: await resolveGenesisApp(options, local) };
-      await createLocalNetwork(plan, replicaCountOf(options), basePort);
+      const parameters = parseParameters(options.param ?? []);
+      await createDevNetwork(directory, { ...options, count: replicaCountOf(options), parameters, args });
     }
-    await runReplicas(directory, module, args, options);
+    await runReplicas(directory, module, args, options, reaper);
   } finally {
-    if (given === undefined) rmSync(dirname(directory), { recursive: true, force: true });
+    if (temporaryFolder !== null) rmSync(temporaryFolder, { recursive: true, force: true });
+    await reaper?.dismiss();
   }
 }
 
@@ -147,6 +174,10 @@ function requireSameNetwork(directory: string, options: Options, isProtocolGiven
   const differences = {
     '--protocol': isProtocolGiven && protocol !== initial.protocol,
     '--replicas': replicas !== undefined && replicas !== initial.members.length,
+    '--param': Object.entries(parseParameters(options.param ?? [])).some(
+      ([name, value]) => Reflect.get(initial.parameters, name) !== value,
+    ),
+    '--permissioned': options.permissioned === true && !hasDevAccess(directory),
     '--app-settings': appSettings !== undefined && readAppSettings(appSettings) !== initial.app?.settings,
   };
 
@@ -158,47 +189,27 @@ function requireSameNetwork(directory: string, options: Options, isProtocolGiven
   );
 }
 
-const appArgumentsFor = (replica: number, args: readonly string[]): string[] =>
-  args.map((arg) => arg.replaceAll('{replica}', String(replica)));
-
 async function runReplicas(
   directory: string,
   module: string | undefined,
   args: readonly string[],
   options: Options,
+  reaper: Reaper | null,
 ): Promise<void> {
-  const { replicas } = findNetwork({ network: directory });
-  const configPathOf = (name: string) => join(directory, name, CONFIG_FILE);
-  const names = replicas.map(({ name }) => name).filter((name) => existsSync(configPathOf(name)));
-  if (names.length === 0)
-    throw usageError(`${directory} holds no replica's directory`, 'Give the directory that `synod init` wrote.');
-
-  const setup = await loadDriverSetup(module);
-  const { genesis } = findGenesis({ network: directory });
-  const { settings = '{}' } = chainFactsOf(genesis);
-  // An auxiliary has no blocks to execute (CHP-1).
-  const executing = module === undefined ? [] : names.filter((name) => !isAuxiliaryIn(genesis.initial, name));
-  const given = executing.map((_, index) => appArgumentsFor(index, args));
-  const local = setup === undefined ? given : await assignRpcPorts(setup, settings, given, replicas);
-  const debugTarget = await chooseDebugTarget(options, names, executing);
-
-  const members = names.map((name) => {
-    const own = local[executing.indexOf(name)]?.map((arg) => `--app-option=${arg}`);
-    const program = [modulePath('cli/main.ts'), 'start', '--dev', ...(own ? [`--app=${module}`, ...own] : [])];
-    const debuggerPort = name === debugTarget?.replica ? debugTarget.port : undefined;
-    return { name, program, config: configPathOf(name), debuggerPort, logFile: null };
-  });
-
+  const plan = await planDevProcesses(directory, { ...options, module, args, isForTest: options.json === true });
+  const { members, replicas, driver, settings, debugTarget } = plan;
   if (options.watch) requireReplayable(members);
 
-  const formatPrefix = createPrefixFormatter(names);
+  const formatPrefix = createPrefixFormatter(
+    members.map(({ name }) => name),
+    options.json ? process.stderr : process.stdout,
+  );
   const { promise: ended, resolve: end } = deferred<Error | null>();
-  const print = (lines: Lines) => {
-    writeLine(lines).catch((error) => end(error instanceof ReaderGone ? null : outputFailure(error)));
-  };
+  const onOutputError = (error: unknown) => end(error instanceof ReaderGone ? null : outputFailure(error));
+  const print = options.json ? printNotice : (lines: Lines) => void writeLine(lines).catch(onOutputError);
   const printReplicaLine = (name: string, text: string) => print(`${formatPrefix(name)} ${text}`);
 
-  const cluster = new LocalCluster(members, {
+  const cluster = new DevCluster(plan, reaper, {
     line: (name, entry, text) => {
       for (const line of entry === null ? [text] : formatLogLines(entry)) printReplicaLine(name, line);
     },
@@ -208,12 +219,18 @@ async function runReplicas(
     },
   });
   for (const signal of END_SIGNALS) process.on(signal, () => end(null));
+  if (options.withParent) for (const event of ['end', 'error']) process.stdin.resume().on(event, () => end(null));
 
   printAddresses(directory, replicas);
-  if (module !== undefined && setup === undefined) printLedgerHints(directory);
+  if (module !== undefined && driver === undefined) printLedgerHints(directory);
   if (debugTarget !== null) printDebuggerAddresses(debugTarget);
   cluster.startAll();
-  if (setup !== undefined) void awaitRpcWelcomeLines(setup, settings, local).then(print);
+  if (driver !== undefined) void awaitRpcWelcomeLines(driver.setup, settings, driver.options).then(print);
+  if (options.json || hasDevAccess(directory))
+    cluster
+      .prepareToServe(SERVING_TIMEOUT_MS)
+      .then((facts) => (options.json ? writeJson(facts).catch(onOutputError) : printNotice(`token: ${facts.token}`)))
+      .catch(end);
 
   const stopping = new AbortController();
   const checkCodeOpens = () => probeAppCode(module!, settings, appArgumentsFor(0, args));
@@ -223,7 +240,8 @@ async function runReplicas(
   stopping.abort();
   await watching;
   printNotice('stopping all replicas');
-  await cluster.stopAll();
+  await cluster.close();
+  if (options.withParent) process.stdin.destroy();
   if (failure !== null) throw failure;
 }
 
@@ -257,8 +275,8 @@ function printLedgerHints(directory: string): void {
 }
 
 /** Each name padded, in a colour of its own. */
-function createPrefixFormatter(names: readonly string[]): (name: string) => string {
-  const { cyan, green, yellow, dim } = paletteFor(process.stdout);
+function createPrefixFormatter(names: readonly string[], stream: NodeJS.WriteStream): (name: string) => string {
+  const { cyan, green, yellow, dim } = paletteFor(stream);
   const colours = [cyan, green, yellow, dim];
   const width = Math.max(...names.map((name) => name.length));
   return (name) => (colours[names.indexOf(name) % colours.length] ?? dim)(`${name.padEnd(width)} |`);

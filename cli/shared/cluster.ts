@@ -1,9 +1,11 @@
-// Runs replicas as child processes, for `synod dev` and `synod demo`. Each child is a real `synod start`.
+// Runs replicas as child processes, for `synod dev`, `synod demo` and `synod/testing`. Each child is a real
+// `synod start`.
 //
 // No child may outlive this process, because it would keep its ports and go on voting. Three things ensure that:
 //   1. `stopAll` sends SIGTERM, and SIGKILL to a child that has not ended in time.
 //   2. If this process exits without `stopAll`, its exit handler kills the children.
 //   3. If this process is killed, the children's standard input closes, and `--with-parent` makes them stop.
+//      A paused child cannot notice that, so a cluster whose children may be paused also needs ../dev/dev-reaper.ts.
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createWriteStream, openSync } from 'node:fs';
@@ -25,6 +27,8 @@ export interface ClusterMember {
   readonly program?: readonly string[];
   /** A command that sets something up and then executes Node, such as `ip netns exec a`. */
   readonly launcher?: readonly string[];
+  /** Added to the replica's environment. */
+  readonly variables?: Readonly<Record<string, string>>;
   /** If given, Node opens its debugger on this port. */
   readonly debuggerPort?: number | undefined;
   /** If not null, the replica's log is also appended to this file. */
@@ -83,14 +87,14 @@ export class LocalCluster {
   start(name: string, member = this.members.find((other) => other.name === name)): void {
     if (member === undefined || this.#running.has(name)) throw new Error(`cluster: cannot start ${name}`);
 
-    const args = [...(member.program ?? [program, 'start']), member.config, '--with-parent'];
     // Without a listener the log goes straight to its file, and costs this process nothing.
     const file = member.logFile === null ? null : openSync(member.logFile, 'a', 0o600);
     const isDirect = file !== null && this.#events.line === undefined;
-    const [command, ...before] = [...(member.launcher ?? []), process.execPath];
+    const [command, ...args] = commandOf(member);
 
     // The child gets its own process group. So Ctrl-C reaches only this process, which then stops the children.
-    const child = spawn(command, [...before, debuggerOption(member.debuggerPort), ...args], {
+    const child = spawn(command!, args, {
+      env: { ...process.env, ...member.variables },
       stdio: ['pipe', isDirect ? file : 'pipe', 'pipe'],
       detached: true,
     });
@@ -149,6 +153,11 @@ export class LocalCluster {
     return this.#running.get(name)?.child.pid;
   }
 
+  /** Sends a signal that does not end the replica, such as SIGSTOP. */
+  signal(name: string, signal: NodeJS.Signals): void {
+    this.#running.get(name)?.child.kill(signal);
+  }
+
   /** By default, simulates a crash. Resolves when the process has exited. */
   async kill(name: string, signal: NodeJS.Signals = 'SIGKILL'): Promise<void> {
     const running = this.#running.get(name);
@@ -164,6 +173,8 @@ export class LocalCluster {
     for (const running of all) {
       running.isStopRequested = true;
       running.child.kill('SIGTERM');
+      // A paused replica handles the signal only when it continues.
+      running.child.kill('SIGCONT');
     }
 
     const timer = setTimeout(() => this.#killAll(), stopMsMax);
@@ -177,6 +188,16 @@ export class LocalCluster {
     for (const { child } of this.#running.values()) child.kill('SIGKILL');
   }
 }
+
+/** Returns the program and the arguments that start this member. */
+export const commandOf = (member: ClusterMember): string[] => [
+  ...(member.launcher ?? []),
+  process.execPath,
+  debuggerOption(member.debuggerPort),
+  ...(member.program ?? [program, 'start']),
+  member.config,
+  '--with-parent',
+];
 
 function parseLogEntry(text: string): LogEntry | null {
   try {

@@ -1,9 +1,12 @@
 // Finds free ports for a network on this machine, and tells `synod doctor` whether a port is taken.
 //
-// A port is tested by listening on it for a moment, and nothing reserves it afterwards. The first port of a range is
-// random, so two networks that are created at the same time rarely collide. To rule collisions out, give each network
-// its own range in SYNOD_PORTS.
+// A port is tested by listening on it for a moment. The first port of a range is random, so two networks that are
+// created at the same time rarely collide. To rule collisions out, give each network its own range in SYNOD_PORTS.
+//
+// Development networks also exclude each other, even while a replica is down and its ports are free. Each binds the
+// UDP ports with the same numbers as a lock, which the system releases however the process ends.
 
+import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { type Address, toListenOptions } from '../../daemon/config.ts';
@@ -23,6 +26,40 @@ export async function findFreePortRange(
   count: number,
   reserved: readonly number[] = [],
 ): Promise<number> {
+  return searchPortRange(host, count, reserved, (base) => arePortsFree(host, base, count));
+}
+
+/** Like `findFreePortRange` on an IPv4 host. No other call of this function gets the ports until this process ends. */
+export function claimFreePortRange(host: string, count: number, reserved: readonly number[] = []): Promise<number> {
+  return searchPortRange(host, count, reserved, (base) => tryClaimPorts(host, base, count));
+}
+
+/** Takes the lock first, because a test of a port would disturb the network that has claimed it. */
+async function tryClaimPorts(host: string, base: number, count: number): Promise<boolean> {
+  const locks: Socket[] = [];
+  let isLocked = true;
+  for (let port = base; isLocked && port < base + count; port++) {
+    const lock = createSocket('udp4').unref();
+    locks.push(lock);
+    const bound = once(lock, 'listening').then(
+      () => true,
+      () => false,
+    );
+    lock.bind({ address: host, port, exclusive: true });
+    isLocked = await bound;
+  }
+
+  if (isLocked && (await arePortsFree(host, base, count))) return true;
+  for (const lock of locks) lock.close();
+  return false;
+}
+
+async function searchPortRange(
+  host: string,
+  count: number,
+  reserved: readonly number[],
+  tryRange: (base: number) => Promise<boolean>,
+): Promise<number> {
   // A port is also free while its replica restarts. Networks that are made side by side need ranges of their own.
   const given = process.env.SYNOD_PORTS;
   const [lowest, highest] = given ? parseOrThrow('SYNOD_PORTS', given, parsePortRange) : PORTS;
@@ -30,7 +67,7 @@ export async function findFreePortRange(
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     const base = lowest + Math.floor(Math.random() * (highest - lowest - count));
     const avoidsReserved = reserved.every((port) => port < base || port >= base + count);
-    if (avoidsReserved && (await arePortsFree(host, base, count))) return base;
+    if (avoidsReserved && (await tryRange(base))) return base;
   }
 
   throw new CommandError({

@@ -26,11 +26,9 @@ function kill(pid: number): void {
 }
 
 /** Kills the other processes that have the mark, and waits for their end. Only Linux shows marks. */
-export async function killMarkedProcesses(mark = process.env[PROCESS_TREE]): Promise<void> {
+export async function killMarkedProcesses(mark = process.env[PROCESS_TREE], variable = PROCESS_TREE): Promise<void> {
   const killIfMarked = async (pid: number) => {
-    const isMarked = (await readFile(`/proc/${pid}/environ`, 'latin1').catch(() => '')).includes(
-      `${PROCESS_TREE}=${mark}`,
-    );
+    const isMarked = (await readFile(`/proc/${pid}/environ`, 'latin1').catch(() => '')).includes(`${variable}=${mark}`);
     if (isMarked) kill(pid);
     return isMarked;
   };

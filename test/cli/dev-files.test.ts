@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { Stage } from '../../cli/dev/demo/stage.ts';
 import { createLocalNetwork } from '../../cli/shared/network-files.ts';
+import { claimFreePortRange, findFreePortRange } from '../../cli/shared/ports.ts';
 import { markAppLines } from '../../hosting/process/launch.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
@@ -35,12 +36,24 @@ t.test('dev refuses what it would ignore, and a replay that would lose a state',
 
   const refusals: [string[], RegExp][] = [
     [['--protocol', 'pbft'], /--protocol: the network in net exists/],
+    [['--permissioned'], /--permissioned: the network in net exists/],
+    [['--param', 'viewTimeoutMs=777'], /--param: the network in net exists/],
     [['--replicas', '5'], /--replicas: the network in net exists/],
     [['--app-settings', 'settings.json'], /--app-settings: the network in net exists/],
     [['--replicas', '3', '--protocol', 'raft', '--watch'], /node-1\/config.json prunes the blocks/],
   ];
   for (const [args, stderr] of refusals)
     t.match(await synod(['dev', '--network', 'net', '--app', 'app.mjs', ...args], { cwd }), { code: 2, stderr });
+});
+
+t.test('claimed ports go to no other network, although nothing listens on them', async (t) => {
+  const before = process.env.SYNOD_PORTS;
+  t.teardown(() => void Object.assign(process.env, { SYNOD_PORTS: before ?? '' }));
+  const base = await claimFreePortRange('127.0.0.1', 8);
+
+  process.env.SYNOD_PORTS = `${base}-${base + 8}`;
+  t.ok(await findFreePortRange('127.0.0.1', 2));
+  await t.rejects(claimFreePortRange('127.0.0.1', 2), { code: 'no-free-ports' });
 });
 
 t.test("no line of an application passes for synod's, or steers the terminal", async (t) => {
