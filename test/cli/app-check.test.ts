@@ -2,10 +2,10 @@
 // the log of a failure, and `dev --watch`.
 // Suite: wide.
 
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { findNetwork } from '../../cli/shared/network.ts';
+import type { NetworkFacts } from '../../cli/dev/testing.ts';
 import { LedgerClient } from '../../client/index.ts';
 import { modulePath } from '../../daemon/process/project-files.ts';
 import { AppProcess } from '../../hosting/process/app-process.ts';
@@ -128,13 +128,17 @@ t.test(
   'dev --watch replays the chain under the edited code, and keeps the old code while the new does not load',
   async (t) => {
     const module = fileOf('set(1)');
-    const network = join(module, '../net');
-    const dev = new Program(['dev', '--network', network, '--app', module, '--watch'], { cwd: join(module, '..') });
+    const dev = new Program(['dev', '--json', '--app', module, '--watch'], { cwd: join(module, '..') });
     t.teardown(() => dev.end('SIGTERM'));
-    await dev.printed('console:');
-    const { document, replicas } = findNetwork({ network });
+    await dev.printed(/^\{.*\}\n/);
+    const { genesisFile, members }: NetworkFacts = JSON.parse(dev.stdout);
     const read = () => ({ signer: 'a', id: '0', start: 0, expires: Date.now() + 3_600_000, body: {} });
-    const client = new LedgerClient({ genesis: document, url: replicas[0]!.http!, read, timeoutMs: 240_000 });
+    const client = new LedgerClient({
+      genesis: readFileSync(genesisFile),
+      url: members[0]!.httpUrl,
+      read,
+      timeoutMs: 240_000,
+    });
     await client.submit(Buffer.from('{"id":0}'));
     writeFileSync(module, ledger('set('));
     await dev.printed('not replayed');

@@ -3,14 +3,13 @@
 // Suite: wide.
 
 import { createHash, createPublicKey, verify } from 'node:crypto';
-import { readFileSync } from 'node:fs';
-import { join } from 'node:path';
 import t from 'tap';
 import { demoUsers } from '../../apps/examples/auction/ledger.ts';
+import { startNetwork } from '../../cli/dev/testing.ts';
 import { LedgerClient } from '../../client/index.ts';
 import { modulePath } from '../../daemon/process/project-files.ts';
 import { asHeight } from '../../protocol/base/types.ts';
-import { eventually } from '../support/eventually.ts';
+import { eventually, PATIENCE_MS } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { world } from '../support/sockets/gateway-world.ts';
 import { described, unseen } from '../support/sockets/openapi.ts';
@@ -144,19 +143,12 @@ t.test('a network through two epochs', async (t) => {
 });
 
 t.test('the proofs of a ledger', async (t) => {
-  const net = new EpochNet(t, testdir(t));
   const app = modulePath('apps/examples/auction/ledger.ts');
-  await net.init({ app, parameters: { viewTimeoutMs: 5_000 } });
-  const names = ['node-0', 'node-1', 'node-2'];
-  for (const name of names) net.start(name, '--app', app);
-  await net.inEpoch(0, names);
-  const url = net.api('node-0');
+  const network = await startNetwork({ app, parameters: { viewTimeoutMs: 5_000 }, timeoutMs: PATIENCE_MS });
+  t.teardown(network.stop);
+  const url = network.members[0]!.httpUrl;
   const seller = demoUsers[0]!;
-  const ledger = new LedgerClient({
-    genesis: readFileSync(join(net.dir, 'net/genesis.json')),
-    url,
-    timeoutMs: 180_000,
-  });
+  const ledger = new LedgerClient({ genesis: network.genesis, url, timeoutMs: 180_000 });
   const { bytes: transaction } = await ledger.as(seller).send({ op: 'open', lot: 'vase', endsAt: Date.now() + 1e9 });
   const hash = sha256(Buffer.from(transaction)).toString('hex');
   const fate = `fates/${Buffer.from(transaction).toString('hex')}`;

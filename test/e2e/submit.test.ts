@@ -1,10 +1,11 @@
 // However `synod submit` ends, it has printed each transaction that it sent. Its files replace nothing else.
 
-import { existsSync, mkdirSync, readFileSync, rmdirSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, rmdirSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { startNetwork } from '../../cli/dev/testing.ts';
 import { modulePath } from '../../daemon/process/project-files.ts';
-import { eventually } from '../support/eventually.ts';
+import { eventually, PATIENCE_MS } from '../support/eventually.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { Program, program, synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
@@ -129,17 +130,17 @@ t.test('submit', async (t) => {
 
 t.test('submit on a permissioned chain with an application', async (t) => {
   const cwd = testdir(t);
-  const net = new EpochNet(t, cwd);
   const app = modulePath('test/support/counter-app.ts');
-  await net.generateKey('issuer.key');
-  await net.init({ protocol: 'raft', issuer: 'issuer.key', app });
-  const names = ['node-0', 'node-1', 'node-2'];
-  for (const name of names) net.start(name, '--app', app);
-  await net.ok('grant', 'add', 'net/client.key', '--key', 'issuer.key', '--network', 'net', '--timeout', '120s');
+  const network = await startNetwork({ protocol: 'raft', permissioned: true, app, timeoutMs: PATIENCE_MS });
+  t.teardown(network.stop);
+  symlinkSync(network.directory, join(cwd, 'net'));
 
-  await net.ok(...SUBMIT, 'secret', '--receipt', 'a.receipt');
-  await net.ok('audit', 'export', '--network', 'net', '--out', 'net.chain');
-  await net.ok('verify', 'a.receipt', '--network', 'net', '--extract', 'a.proof');
+  for (const args of [
+    [...SUBMIT, 'secret', '--receipt', 'a.receipt'],
+    ['audit', 'export', '--network', 'net', '--out', 'net.chain'],
+    ['verify', 'a.receipt', '--network', 'net', '--extract', 'a.proof'],
+  ])
+    t.match(await synod(args, { cwd }), { code: 0 });
   for (const file of ['a.receipt', 'net.chain', 'a.proof'])
     t.equal(statSync(join(cwd, file)).mode & 0o777, 0o600, file);
 

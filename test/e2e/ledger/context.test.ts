@@ -5,10 +5,9 @@ import { randomBytes } from 'node:crypto';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { startNetwork } from '../../../cli/dev/testing.ts';
 import { AppProcess } from '../../../hosting/process/app-process.ts';
-import { eventually } from '../../support/eventually.ts';
-import { EpochNet } from '../../support/hosts/epoch-net.ts';
-import { Program } from '../../support/program.ts';
+import { eventually, PATIENCE_MS } from '../../support/eventually.ts';
 import { testdir } from '../../support/testdir.ts';
 
 t.setTimeout(0);
@@ -43,17 +42,21 @@ const application = `
   }`;
 
 t.test('APP-40: each application submits in order, under the key of its member', async (t) => {
-  const net = new EpochNet(t, testdir(t, { 'app.mjs': application, 'settings.json': '{ "fee": 1 }' }));
-  const args = ['--network', 'net', '--app', 'app.mjs', '--app-settings', 'settings.json', '--', 'n{replica}'];
-  const dev = new Program(['dev', ...args], { cwd: net.dir });
-  t.teardown(() => dev.end('SIGINT'));
+  const app = join(testdir(t, { 'app.mjs': application }), 'app.mjs');
+  const network = await startNetwork({
+    app,
+    appSettings: { fee: 1 },
+    appOptions: ['n{replica}'],
+    timeoutMs: PATIENCE_MS,
+  });
+  t.teardown(network.stop);
   type Report = { own: [text: string, key: string, height: number][]; tick?: number; last: number; keys: number };
   const found = await eventually('every submission and the tick are ordered', async () => {
     const answer = await Promise.resolve()
       .then(
         async () =>
           (
-            await fetch(`${net.api('node-2')}/v1/query/report?data=${randomBytes(8).toString('hex')}`)
+            await fetch(`${network.members[2]!.httpUrl}/v1/query/report?data=${randomBytes(8).toString('hex')}`)
           ).json() as Promise<{ value?: string }>,
       )
       .catch(() => null);
@@ -69,7 +72,6 @@ t.test('APP-40: each application submits in order, under the key of its member',
   );
   t.equal(new Set(own.map(([, key]) => key)).size, 1);
   t.ok(own.at(-1)![2] === last && tick! > last, 'the heights are true, and a tick makes a block');
-  await dev.end('SIGINT');
 });
 
 t.test('a program is watched, and stopped after `close`', async (t) => {
