@@ -31,7 +31,7 @@ import * as fx from '../support/wire/fixtures.ts';
 
 // tap's own 30 seconds are for tests without a cluster.
 tap.setTimeout(0);
-const fixture = projectPath('test/fixtures/bitcoin-block-413567/block413567.raw');
+const fixture = projectPath('cli/dev/demo/bitcoin-block-413567/block413567.raw');
 
 /** A user's mistake: one sentence with a code, no stack trace, nothing on standard output. */
 function complains(

@@ -45,7 +45,7 @@ import { crashPrimary, DemoProgress, Follower, submitAll } from './ordering.ts';
 import { README_HTTP_PORT, Stage } from './stage.ts';
 import type { LoggedEvent } from './watch.ts';
 
-const defaultInput = projectPath('test/fixtures/bitcoin-block-413567/block413567.raw');
+const defaultInput = projectPath('cli/dev/demo/bitcoin-block-413567/block413567.raw');
 /** Bitcoin's limit for a serialized block. */
 const blockBytesMax = 4_000_000;
 const settleMsMax = 30_000;
