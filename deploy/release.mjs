@@ -6,6 +6,10 @@ import * as fs from 'node:fs';
 import { basename, dirname, join, relative, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { GLIBC_BINARY, ORIGINAL_SHA256 } from '../dist/storage/rocks-patch.js';
+import { isSupportedNode, NODE_RANGE } from '../tools/node-versions.mjs';
+
+/** The libraries that docs/how-to/install.md asks of a host, and that the image has: glibc, libstdc++ and libatomic. */
+const HOST_LIBRARIES = /^(linux-vdso|ld-linux[\w-]*|lib(c|m|dl|rt|pthread|gcc_s|stdc\+\+|atomic))\.so/;
 
 const { values, positionals } = parseArgs({
   options: { node: { type: 'string' }, tag: { type: 'string' } },
@@ -75,22 +79,24 @@ function inspectNode(program) {
   };
   let facts;
   try {
-    const question = "JSON.stringify(['execPath', 'platform', 'arch', 'versions', 'config'].map((k) => process[k]))";
-    facts = JSON.parse(run(program, '-p', question));
+    const question = `JSON.stringify([
+      process.execPath, process.platform, process.arch, process.versions.node, process.report.getReport().sharedObjects,
+    ])`;
+    // A preloaded library is not one that this Node needs.
+    facts = JSON.parse(execFileSync(program, ['-p', question], { env: { ...process.env, LD_PRELOAD: '' } }));
   } catch {
     refuse('is not a Node that runs on this machine');
   }
-  const [path, platform, arch, versions, { variables }] = facts;
+  const [path, platform, arch, version, libraries] = facts;
   if (platform !== 'linux') refuse('is not built for Linux');
-  const least = readJson(join(import.meta.dirname, '../package.json')).engines.node.replace('>=', '');
-  if (versions.node.localeCompare(least, 'en', { numeric: true }) < 0) refuse(`is older than ${least}`);
-  if (Object.entries(variables).some(([key, value]) => key.startsWith('node_shared') && `${value}` === 'true'))
-    refuse('needs shared libraries of its distribution');
+  if (!isSupportedNode(version)) refuse(`is Node ${version}, but synod needs ${NODE_RANGE}`);
+  const foreign = libraries.map((library) => basename(library)).filter((library) => !HOST_LIBRARIES.test(library));
+  if (foreign.length > 0) refuse(`needs shared libraries that a host may lack: ${foreign.join(', ')}`);
   const license = ['LICENSE', 'share/doc/nodejs/LICENSE']
     .map((file) => join(path, '../..', file))
     .find((file) => fs.existsSync(file));
   if (license === undefined) refuse('comes without its licence');
-  return { path, license, version: versions.node, target: `${platform}-${arch}` };
+  return { path, license, version, target: `${platform}-${arch}` };
 }
 
 /** Returns the lockfile's path of the package that an import in the folder `from` finds. */
@@ -117,7 +123,7 @@ function copyPackages(first) {
 
 function billOfMaterials() {
   // The page's bundle contains preact.
-  const embedded = [...fs.readdirSync(join(lib, 'vendor')), 'preact'].map((each) => locate(each));
+  const embedded = [...fs.readdirSync(join(lib, 'dist/vendor')), 'preact'].map((each) => locate(each));
   return {
     bomFormat: 'CycloneDX',
     specVersion: '1.5',
@@ -168,7 +174,7 @@ function componentOf(path) {
 
 /** The hash of a package is that of its archive. So a patched binary has its own entry. */
 function describeRocksPatch() {
-  const name = join('lib/vendor/rocksdb', GLIBC_BINARY);
+  const name = join('lib/dist/vendor/rocksdb', GLIBC_BINARY);
   const patched = join(folder, name);
   if (!fs.existsSync(patched)) return {};
   const notes = `storage/rocks-patch.ts changes nine bytes of the symbol table, so that Node 22 and later load the binary. The original has the SHA-256 ${ORIGINAL_SHA256}.`;

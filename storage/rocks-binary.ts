@@ -40,7 +40,7 @@ let loadedBinary: RocksBinary | undefined;
 /** Returns the path of the binary that the package rocksdb would load, or undefined if this platform has none. */
 export function findRocksBinary(): string | undefined {
   const require = createRequire(import.meta.url);
-  const main = require.resolve('rocksdb');
+  const main = require.resolve('#rocksdb');
   const loader: { path(folder: string): string } = createRequire(main)('node-gyp-build');
   try {
     return loader.path(dirname(main));
@@ -57,7 +57,7 @@ export async function tryLoadRocks({ testedOnly }: { readonly testedOnly: boolea
     if (loadedBinary !== undefined) return undefined;
 
     await loadInChildProcess(binary);
-    await import('rocksdb');
+    await import('#rocksdb');
     loadedBinary = binary;
     return undefined;
   } catch (error) {

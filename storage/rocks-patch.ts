@@ -5,7 +5,7 @@
 // binary loads. The patch gives the binary's symbols protected visibility, so that the binary calls its own code.
 //
 // The patch changes nine bytes of the symbol table, and no code. The hashes of its input and its output are pinned.
-// tools/setup.mjs and tools/pack.mjs apply it to a copy. A running node never does, so its files may be read-only.
+// The build applies it to a copy (tools/vendor.mjs). A running node never does, so its files may be read-only.
 
 import { createHash } from 'node:crypto';
 

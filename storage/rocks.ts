@@ -4,7 +4,7 @@
 // Every write batch is written with `sync: true`, on which the log's durability depends. The binding opens a damaged
 // database without an error, and has no option against that. The log's journal detects such damage (journal.ts).
 
-import type { RocksDatabase } from 'rocksdb';
+import type { RocksDatabase } from '#rocksdb';
 import type { Bytes } from '../crypto/bytes.ts';
 import { type Binding, EngineStore } from './engine-store.ts';
 import { errorMessageOf } from './errors.ts';
@@ -31,7 +31,7 @@ const openOptions = {
 export async function openRocks(directory: string): Promise<KeyValueStore> {
   await makeDirectory(directory);
   // Import only here: loading an unchecked binary may abort the process.
-  const { default: rocksdb } = await import('rocksdb');
+  const { default: rocksdb } = await import('#rocksdb');
   const db = rocksdb(directory);
 
   try {

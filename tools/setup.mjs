@@ -1,18 +1,17 @@
-// Makes a fresh clone runnable: installs the pinned dependencies, compiles TypeScript to dist/, and patches a copy of
-// RocksDB's binary. The launcher of the npm scripts, tools/run.mjs, calls it first. It prints nothing if there is
-// nothing to do. It is plain JavaScript without dependencies, since it runs before they are installed.
+// Makes a fresh clone runnable: installs the pinned dependencies, compiles TypeScript to dist/, and copies two packages
+// there (vendor.mjs). The launcher of the npm scripts, tools/run.mjs, calls it first, and npm calls it to install synod
+// from a git URL. It prints nothing if there is nothing to do. It is plain JavaScript without dependencies, since it
+// runs before they are installed.
 
 import { spawnSync } from 'node:child_process';
 import {
   chmodSync,
   existsSync,
   lstatSync,
-  mkdirSync,
   mkdtempSync,
   readdirSync,
   readFileSync,
   realpathSync,
-  renameSync,
   rmSync,
   statSync,
   utimesSync,
@@ -21,8 +20,8 @@ import {
 import { tmpdir } from 'node:os';
 import { basename, dirname, join, relative, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { isSupportedNode, NODE_RANGE } from './node-versions.mjs';
 
-const NODE_MIN = [20, 19];
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 /** The compiler takes the folders of `include`, and leaves those of `exclude` to the bundler. */
 const { include = [], exclude = [] } = JSON.parse(readFileSync(join(root, 'tsconfig.json'), 'utf8'));
@@ -34,18 +33,28 @@ const builtStamp = join(root, 'dist', '.built');
 const isBuildOnly = process.argv.includes('--build-only');
 
 requireNode();
+refuseGlobalGitInstall();
 if (!isBuildOnly) install();
-build();
-await patchRocks().catch((error) => say(`RocksDB's binary is not patched, so new logs use LevelDB: ${error.message}`));
+await build();
 if (!isBuildOnly) probeDatabase();
 noteCommit();
 
 function requireNode() {
-  const [major = 0, minor = 0] = process.versions.node.split('.').map(Number);
-  if (major > NODE_MIN[0] || (major === NODE_MIN[0] && minor >= NODE_MIN[1])) return;
-  fail(
-    `Node ${NODE_MIN.join('.')} or later is needed, this is ${process.versions.node}. Get it from https://nodejs.org.`,
-  );
+  const version = process.versions.node;
+  if (!isSupportedNode(version))
+    fail(`Node ${NODE_RANGE} is needed, this is ${version}. Get it from https://nodejs.org.`);
+}
+
+/**
+ * To build a git URL, npm runs `npm install` in a temporary clone, and passes an outer `--global` on to that command.
+ * The global folder then becomes a link to the clone, which npm deletes. A failure here makes npm undo the link.
+ */
+function refuseGlobalGitInstall() {
+  const { _PACOTE_NO_PREPARE_: gitUrl, npm_config_global_prefix: prefix } = process.env;
+  if (gitUrl === undefined || prefix === undefined) return;
+  const installed = join(prefix, 'lib', 'node_modules', 'synod');
+  if (!existsSync(installed) || realpathSync(installed) !== root) return;
+  fail('npm cannot install a git URL globally. Run `npm pack URL`, and then `npm install -g` with that tarball.');
 }
 
 function install() {
@@ -58,31 +67,15 @@ function install() {
     );
   say(installed === undefined ? 'installing dependencies' : 'package-lock.json has changed, installing dependencies');
   // Skip install scripts: the native packages carry prebuilt binaries. Include dev dependencies for the compiler.
-  run(npm(), ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--include=dev'], 'npm ci');
+  const options = ['--ignore-scripts', '--no-audit', '--no-fund', '--include=dev'];
+  // An outer `npm install -g` or `npm pack --dry-run` passes its options on through the environment.
+  run(npm(), ['ci', ...options, '--global=false', '--dry-run=false', `--prefix=${root}`], 'npm ci');
 }
 
-/**
- * On Linux x64 with glibc, writes a patched copy of RocksDB's binary (storage/rocks-patch.ts). The package looks in its
- * folder build/Release first, so no file that npm has installed needs to change.
- */
-async function patchRocks() {
-  const installed = join(root, 'node_modules', 'rocksdb');
-  if (!existsSync(installed)) return;
-  const { findRocksBinary } = await import('../dist/storage/rocks-binary.js');
-  const { GLIBC_BINARY, hashBinary, PATCHED_SHA256, patchRocksBinary } = await import('../dist/storage/rocks-patch.js');
-
-  const folder = realpathSync(installed);
-  const original = join(folder, GLIBC_BINARY);
-  const copy = join(folder, 'build', 'Release', 'patched.node');
-  const selected = findRocksBinary();
-  const isCopyDamaged = selected === copy && hashBinary(readFileSync(copy)) !== PATCHED_SHA256;
-  if (selected !== original && !isCopyDamaged) return;
-
-  // Another process may load the copy at any time, so it must appear atomically.
-  const partial = `${copy}.${process.pid}`;
-  mkdirSync(dirname(copy), { recursive: true });
-  writeFileSync(partial, patchRocksBinary(readFileSync(original)));
-  renameSync(partial, copy);
+/** Call this only after the compiler has run, because vendor.mjs imports the built patch of RocksDB. */
+async function vendor() {
+  const { vendorPackages } = await import('./vendor.mjs');
+  vendorPackages();
 }
 
 /**
@@ -107,20 +100,21 @@ function probeDatabase() {
   writeFileSync(stamp, here);
 }
 
-function build() {
+async function build() {
   const pageSources = exclude.flatMap((folder) => filesIn(join(root, folder), ''));
   const sources = include
     .flatMap((folder) => filesIn(join(root, folder), '.ts'))
     .filter((path) => !path.endsWith('.d.ts') && !pageSources.includes(path));
   const outputs = new Set(sources.map((path) => join(root, 'dist', `${relative(root, path).slice(0, -3)}.js`)));
   const page = join(root, 'dist', 'www');
+  const vendored = join(root, 'dist', 'vendor');
   for (const name of ['index.html', 'main.js', 'main.css']) outputs.add(join(page, name));
   // The daemon builds without apps/ and lab/.
   const hasLab = existsSync(join(root, 'lab'));
   if (hasLab) for (const name of ['playground.html', 'incident.html']) outputs.add(join(root, 'dist', name));
   // Nothing may stay in dist/ without a source. Another file may still import the deleted one, so compile again.
   for (const path of filesIn(join(root, 'dist'), '.js')) {
-    if (outputs.has(path) || path.startsWith(join(page, sep))) continue;
+    if (outputs.has(path) || [page, vendored].some((folder) => path.startsWith(join(folder, sep)))) continue;
     // Tests import some modules of the page.
     if (existsSync(join(root, `${relative(join(root, 'dist'), path).slice(0, -3)}.ts`))) continue;
     rmSync(builtStamp, { force: true });
@@ -139,7 +133,7 @@ function build() {
     join(root, 'tsconfig.json'),
     join(root, 'package-lock.json'),
   ];
-  if (complete && built !== undefined && inputs.every((path) => (timeOf(path) ?? 0) <= built)) return;
+  if (complete && built !== undefined && inputs.every((path) => (timeOf(path) ?? 0) <= built)) return vendor();
   say(`compiling ${sources.length} files`);
   // The incremental compiler trusts its cache and would not rewrite a lost file.
   if (!complete) rmSync(join(root, 'dist', '.tsbuildinfo'), { force: true });
@@ -148,6 +142,7 @@ function build() {
   run(compiler, ['-p', 'tsconfig.json'], 'the compiler');
   // The declarations give a program that imports 'synod' its types.
   run(compiler, ['-p', 'client'], 'the compiler');
+  await vendor();
   run([process.execPath], [join(root, 'daemon/web-ui/build.mjs')], 'the bundler');
   if (hasLab) run([process.execPath], [join(root, 'lab/build.mjs')], 'the bundler');
   run([process.execPath], [join(root, 'dist/cli/write-outline.js')], 'the outline of the commands');

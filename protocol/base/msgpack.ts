@@ -11,7 +11,7 @@
 // Examples: `05` is the number 5, and `cc 05` is refused as `msgpack-not-minimal`. `dd ff ff ff ff` announces an array
 // of four billion values, and is refused as `msgpack-truncated` before anything is allocated.
 
-import { Packr, Unpackr } from 'msgpackr';
+import { Packr, Unpackr } from '#msgpackr';
 import type { Bytes } from '../../crypto/bytes.ts';
 
 /** The values of the subset. Numbers are integers from 0 to 2^53 - 1. */

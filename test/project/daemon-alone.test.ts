@@ -13,9 +13,8 @@ t.setTimeout(0);
 
 t.test('without apps/ and lab/, the daemon builds, and passes its demo', async (t) => {
   const cwd = testdir(t);
-  // The tests import both. The demo orders a block of the fixtures.
-  for (const path of projectFiles)
-    if (!/^(apps\/|lab\/|test\/(?!fixtures\/bitcoin))/.test(path)) cpSync(projectPath(path), join(cwd, path));
+  // The tests import both.
+  for (const path of projectFiles) if (!/^(apps|lab|test)\//.test(path)) cpSync(projectPath(path), join(cwd, path));
   symlinkSync(projectPath('node_modules'), join(cwd, 'node_modules'));
   t.has(await synod(['--build-only'], { main: 'tools/setup.mjs', cwd }), { code: 0, stdout: '' });
   const alone = (...args: string[]) => synod(args, { main: 'dist/cli/main.js', cwd });

@@ -1,20 +1,30 @@
-// Runs copies of tools/setup.mjs and tools/run.mjs in an empty project, with stand-ins for npm, the compiler and the
-// bundler.
+// Runs copies of tools/setup.mjs and tools/run.mjs in an empty project, with stand-ins for npm, the compiler, the
+// bundler and tools/vendor.mjs.
 
 import { spawnSync } from 'node:child_process';
 import { readFileSync, unlinkSync } from 'node:fs';
 import { join } from 'node:path';
+import { pathToFileURL } from 'node:url';
 import t, { type Test } from 'tap';
 import { NO_DEBUGGER } from '../../daemon/process/debugger.ts';
 import { projectPath } from '../../daemon/process/project-files.ts';
 import { Program } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
 
+const tools = {
+  'setup.mjs': readFileSync(projectPath('tools/setup.mjs')),
+  'node-versions.mjs': readFileSync(projectPath('tools/node-versions.mjs')),
+  'vendor.mjs': 'export function vendorPackages() {}',
+};
+const { engines, scripts }: { engines: object; scripts: Record<string, string> } = JSON.parse(
+  readFileSync(projectPath('package.json'), 'utf8'),
+);
+
 t.test('setup installs nothing through a linked node_modules, but builds with it', async (t) => {
   const cwd = testdir(t, {
-    tools: { 'setup.mjs': readFileSync(projectPath('tools/setup.mjs')) },
+    tools,
     'tsconfig.json': '{}',
-    'package.json': '{}',
+    'package.json': JSON.stringify({ engines }),
     'npm-cli.js': 'console.log("npm ran"); process.exitCode = 1;',
     daemon: { 'web-ui': { 'build.mjs': '' } },
     cli: { 'write-outline.ts': '' },
@@ -33,9 +43,9 @@ t.test('setup installs nothing through a linked node_modules, but builds with it
 
 t.test('setup makes the command executable, without the help of npx', async (t) => {
   const cwd = testdir(t, {
-    tools: { 'setup.mjs': readFileSync(projectPath('tools/setup.mjs')) },
+    tools,
     'tsconfig.json': '{}',
-    'package.json': '{ "bin": { "synod": "dist/main" } }',
+    'package.json': JSON.stringify({ engines, bin: { synod: 'dist/main' } }),
     daemon: { 'web-ui': { 'build.mjs': '' } },
     cli: { 'write-outline.ts': '' },
     dist: { main: '#!/bin/sh\necho ran', cli: { 'write-outline.js': '' } },
@@ -47,6 +57,25 @@ t.test('setup makes the command executable, without the help of npx', async (t) 
   spawnSync(process.execPath, ['tools/setup.mjs', '--build-only'], { cwd });
 
   t.has(runCommand(), { status: 0, stdout: 'ran\n' });
+});
+
+t.test('`npm run build` in a fresh clone installs first', async (t) => {
+  const cwd = testdir(t, {
+    tools,
+    'tsconfig.json': '{}',
+    'package.json': JSON.stringify({ engines }),
+    'npm-cli.js': 'console.log("npm", process.argv[2]); process.exitCode = 1;',
+  });
+  const env = { npm_execpath: join(cwd, 'npm-cli.js') };
+  const args = scripts.build!.split(' ').slice(1);
+  t.equal(spawnSync(process.execPath, args, { cwd, env, encoding: 'utf8' }).stdout, 'npm ci\n');
+});
+
+t.test('the supported versions of Node begin at the minimum of each line', async (t) => {
+  const { isSupportedNode } = await import(pathToFileURL(projectPath('tools/node-versions.mjs')).href);
+  const supported = ['20.19.0', '20.20.2', '22.6.0', '22.10.0', '24.0.0', '26.1.0', '100.0.0-pre'];
+  const refused = ['18.20.8', '20.9.0', '20.18.3', '21.7.3', '22.0.0', '22.5.1'];
+  t.strictSame([...supported, ...refused].filter(isSupportedNode), supported);
 });
 
 /** Returns a project with the real launcher, and with these texts as its setup and its program. */
@@ -90,7 +119,6 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
   });
 
 t.test('[KEY-6] every npm script that runs built code uses the launcher', async (t) => {
-  const scripts: Record<string, string> = JSON.parse(readFileSync(projectPath('package.json'), 'utf8')).scripts;
   const running = Object.values(scripts).filter((command) => command.includes('dist/'));
   t.ok(running.includes(scripts.start!));
   t.strictSame(
@@ -101,9 +129,9 @@ t.test('[KEY-6] every npm script that runs built code uses the launcher', async 
 
 t.test('a clone runs no install scripts, and relies on no hook that npm skips with them', async (t) => {
   t.match(readFileSync(projectPath('.npmrc'), 'utf8'), /^ignore-scripts=true$/m);
-  const { scripts } = JSON.parse(readFileSync(projectPath('package.json'), 'utf8'));
   t.strictSame(
     Object.keys(scripts).filter((name) => /^(pre|post)/.test(name)),
-    [],
+    ['prepare'],
+    'only an installation from a git URL needs this hook',
   );
 });

@@ -51,12 +51,12 @@ const parts: Readonly<Record<string, string>> = {
 /** The packages that a folder may import. A folder that is not named here may import any. */
 const packages: Readonly<Record<string, string>> = {
   crypto: '@noble/ed25519 @noble/hashes',
-  protocol: 'zod msgpackr',
-  storage: 'rocksdb classic-level msgpackr',
+  protocol: 'zod #msgpackr',
+  storage: '#rocksdb classic-level',
   keys: 'zod @noble/ed25519 @noble/hashes',
   'daemon/inspect': 'zod',
   'daemon/loop': '',
-  client: 'ws zod msgpackr @noble/hashes @ethereumjs/mpt @ethereumjs/rlp',
+  client: 'ws zod @noble/hashes @ethereumjs/mpt @ethereumjs/rlp',
   'apps/ledger': '',
   'lab/sim': '',
   'daemon/web-ui': 'preact zod',
@@ -177,7 +177,7 @@ t.test('synod/verify imports nothing of networking or of the engine, not even a 
   const reached = new Set(['client/proofs/index.ts']);
   for (const path of reached) for (const { target } of byPath.get(path)?.imports ?? []) reached.add(target);
   const own = /^(crypto|protocol\/(base|chain|wire|epoch|verify)|client\/(ledger|proofs))\/|^(client|keys)\/[^/]*$/;
-  const foreign = /^(node:(crypto|module|os|worker_threads)|zod\/(mini|locales)|msgpackr|@noble\/.*|@ethereumjs\/.*)$/;
+  const foreign = /^(node:(crypto|module|os|worker_threads)|zod\/(mini|locales)|#msgpackr|@noble\/.*|@ethereumjs\/.*)$/;
   const connects = (path: string) => /\b(fetch|WebSocket)\(/.test(byPath.get(path)?.text ?? '');
   t.strictSame(
     [...reached].filter((path) => !(own.test(path) || foreign.test(path)) || connects(path)),

@@ -16,7 +16,7 @@ import { CHEAPER } from './program.ts';
 
 const PROGRAMS = ['cli/main', 'test/support/lying-replica', 'test/support/hosts/short-log'];
 /** These packages find their binaries beside their own files. */
-const NATIVE = ['rocksdb', 'classic-level', 'bufferutil', '*/vendor/rocksdb/leveldown.js'];
+const NATIVE = ['#rocksdb', 'classic-level', 'bufferutil'];
 const dist = projectPath('dist');
 const folder = join(dist, '.bundle');
 

@@ -52,7 +52,7 @@ async function standInForSyncs(): Promise<void> {
   const require = createRequire(import.meta.url);
   const batch: unknown =
     (await chooseDefaultBackend()) === 'rocksdb'
-      ? require('rocksdb/chained-batch.js')
+      ? createRequire(require.resolve('#rocksdb'))('./chained-batch.js')
       : require('classic-level/chained-batch.js').ChainedBatch;
   if (typeof batch !== 'function') throw new Error('bench: the engine keeps its batches elsewhere');
   const prototype: { _write?: (options: object, callback: unknown) => unknown } = batch.prototype;

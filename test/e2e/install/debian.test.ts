@@ -39,7 +39,7 @@ t.test('the checksums and the bill of materials cover the whole archive', { time
   t.strictSame(['SHA256SUMS', ...read(release, 'SHA256SUMS').match(/(?<= {2}).+/g)!].sort(), files.sort());
   t.match(read(release, 'playground.html'), 'Content-Security-Policy');
   const shipped = files
-    .filter((path) => /(node_modules|^lib\/vendor)\/(@[^/]+\/)?[^/]+\/package\.json$/.test(path))
+    .filter((path) => /(node_modules|^lib\/dist\/vendor)\/(@[^/]+\/)?[^/]+\/package\.json$/.test(path))
     .map((path) => JSON.parse(read(release, path)));
   shipped.push(
     { name: 'node', version: process.versions.node },
