@@ -111,7 +111,9 @@ export async function load(
           throw new Unplayable('recording-limit', `the page holds at most ${limits.steps} steps`);
         track.survey.add(step, cursor.core);
       }
-      if (cursor.done === 0) throw new Unplayable('recording-malformed', 'it holds no step');
+      // A complete segment may be empty, as at a change of epoch. Beside other segments, nothing is missing then.
+      const isHarmless = cursor.isClosed && steps > 0;
+      if (cursor.done === 0 && !isHarmless) throw new Unplayable('recording-malformed', 'it holds no step');
       track.ending = cursor.isClosed ? 'closed' : 'open';
     } catch (error) {
       problems.push(problemOf(file.name, error, track?.survey.times.length));

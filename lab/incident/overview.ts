@@ -27,7 +27,7 @@ export interface IncidentOverview {
   readonly timeline: Timeline;
   /** In order of time. */
   readonly troubleSpans: readonly TroubleSpan[];
-  /** The longest of the outages that the most replicas had. */
+  /** The longest outage. */
   readonly outage: TroubleSpan | null;
 }
 
@@ -77,7 +77,7 @@ export function overviewOf(tracks: readonly Track[]): IncidentOverview {
     if (ms > troubleSpan.settled.ms) troubleSpan.settled = settled();
     troubleSpan.members.add(track.origin.head.member);
   }
-  const rank = ({ kind, members }: TroubleSpan) => (kind === 'outage' ? members.size : 0);
+  const rank = ({ kind }: TroubleSpan) => (kind === 'outage' ? 1 : 0);
   const [worst] = troubleSpans.sort((a, b) => rank(b) - rank(a) || b.end - b.at - (a.end - a.at));
   return {
     names,

@@ -1,5 +1,5 @@
 // Shows one moment of the loaded recordings, with the controls that move it: the time axis, single steps, and jumps to
-// incidents. It opens in the worst outage, or else at the end.
+// incidents. It opens in the longest outage, or else at the end.
 //
 // The selected position changes at once, but the player (player.ts) may need a while to replay to it. The previous
 // moment stays on the screen until then. The player's calls must not overlap, so `useMoment` queues them, and a new

@@ -8,7 +8,8 @@ import t from 'tap';
 import { type Recording, readRecording } from '../../cli/node/recordings.ts';
 import { concat } from '../../crypto/bytes.ts';
 import { crc32 } from '../../crypto/crc32.ts';
-import { encodeHead, encodeState, encodeStepRecord } from '../../daemon/inspect/replay/format.ts';
+import { native } from '../../crypto/native.ts';
+import { encodeEnd, encodeHead, encodeState, encodeStepRecord } from '../../daemon/inspect/replay/format.ts';
 import { SegmentReplay } from '../../daemon/inspect/replay/replay.ts';
 import { LIMITS, load } from '../../lab/incident/load.ts';
 import { overviewOf } from '../../lab/incident/overview.ts';
@@ -64,6 +65,19 @@ t.test('two replicas are killed: no moment blames a survivor, and the page opens
       [],
     );
   }
+});
+
+t.test('a short hiccup at all replicas does not outrank a longer outage at fewer', async (t) => {
+  const { tracks } = (await load(files, go))!;
+  const { at, end } = overview.outage!;
+  for (const { survey } of tracks) {
+    const start = at - 1_000 - survey.shiftMs;
+    const settled = { key: 'hiccup', at: start, ms: 20, words: 'a hiccup' };
+    survey.troubles.add({ at: start, end: start + 20, kind: 'outage', settled, step: 1 });
+  }
+  const { outage, troubleSpans } = overviewOf(tracks);
+  t.equal(troubleSpans.find(({ settled }) => settled.words === 'a hiccup')?.members.size, 4);
+  t.match(outage, { at, end, settled: { words: /node-0/ } });
 });
 
 t.test('a replica with a wrong clock is moved to the time of the others', async (t) => {
@@ -144,6 +158,14 @@ t.test('a bad file gets a code, and its good steps are kept', async (t) => {
     { code: 'recording-limit', steps: 3 },
   ]);
   t.equal(await load(files, (share) => share < 0.05), null, 'cancelled');
+});
+
+t.test('a complete segment without steps is a problem only if it is alone', async (t) => {
+  const { head, keyframe } = readRecording(paths[0]!) as Recording;
+  const end = encodeEnd({ why: 'stopped', steps: 0, state: native.sha256(keyframe) });
+  const empty = new File([concat(encodeHead({ ...head, number: 2 }), ...encodeState(keyframe), ...end)], 'empty');
+  t.match(await load([empty, files[0]!], go), { tracks: { length: 1 }, problems: { length: 0 } });
+  t.match((await load([empty], go))!.problems, [{ file: 'empty', words: /no step/ }]);
 });
 
 t.test('samples are bounded, and keep the longest wait', async (t) => {
