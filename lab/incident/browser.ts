@@ -44,28 +44,52 @@ const named = (file: File, path: string): FlightFile => ({
 });
 
 /** In a folder, only segments are read: keys may lie beside them. */
-const isWanted = (path: string): boolean => !path.includes('/') || path.endsWith('.flight');
+const isWanted = (path: string): boolean => !path.includes('/') || path.toLowerCase().endsWith('.flight');
 
 export function chosenFiles(files: Iterable<File>): FlightFile[] {
   return [...files].map((file) => named(file, file.webkitRelativePath)).filter(({ name }) => isWanted(name));
 }
 
-/** Rejects if a folder cannot be read, or is too large. */
+/** A dropped file or folder, in either of the two APIs that browsers have for those. */
+type DroppedItem = FileSystemEntry | FileSystemFileHandle | FolderHandle;
+type FolderHandle = FileSystemDirectoryHandle & { values(): AsyncIterable<DroppedItem> };
+
+/** Rejects if a folder cannot be read, or is too large. Call it during the event, after which a drop is empty. */
 export async function droppedFiles({ items, files }: DataTransfer): Promise<FlightFile[]> {
-  const entries = [...items].flatMap((item) => item.webkitGetAsEntry() ?? []);
-  if (!entries.some(({ isDirectory }) => isDirectory)) return chosenFiles(files);
+  const dropped = [...items].filter(({ kind }) => kind === 'file');
+  if (!dropped.some((item) => item.webkitGetAsEntry()?.isDirectory)) return chosenFiles(files);
+
+  const roots = await Promise.all(dropped.map(openDropped));
+  const queue = roots.flatMap((item) => (item === null ? [] : { item, path: item.name }));
   const found: FlightFile[] = [];
-  for (const entry of entries) {
-    const path = entry.fullPath.slice(1);
-    if (entry.isDirectory) {
-      const reader = (entry as FileSystemDirectoryEntry).createReader();
-      const more = () => new Promise<FileSystemEntry[]>((resolve, reject) => reader.readEntries(resolve, reject));
-      for (let batch = await more(); batch.length > 0; batch = await more())
-        if (entries.push(...batch) > ENTRIES_MAX) throw new Error(`it has more than ${ENTRIES_MAX} entries`);
-    } else if (isWanted(path))
-      found.push(
-        named(await new Promise((resolve, reject) => (entry as FileSystemFileEntry).file(resolve, reject)), path),
-      );
+  for (const { item, path } of queue) {
+    const isFolder = 'kind' in item ? item.kind === 'directory' : item.isDirectory;
+    if (isFolder) {
+      for await (const child of listFolder(item))
+        if (queue.push({ item: child, path: `${path}/${child.name}` }) > ENTRIES_MAX)
+          throw new Error(`it has more than ${ENTRIES_MAX} entries`);
+    } else if (isWanted(path)) found.push(named(await openFile(item), path));
   }
   return found;
+}
+
+/** In a page from disk, Chromium can list a folder only through a handle. Other browsers give only entries. */
+async function openDropped(
+  item: DataTransferItem & { getAsFileSystemHandle?(): Promise<DroppedItem | null> },
+): Promise<DroppedItem | null> {
+  const handle = location.protocol === 'file:' ? item.getAsFileSystemHandle?.() : undefined;
+  return handle ?? item.webkitGetAsEntry();
+}
+
+async function* listFolder(folder: DroppedItem): AsyncIterable<DroppedItem> {
+  if ('values' in folder) return yield* folder.values();
+
+  const reader = (folder as FileSystemDirectoryEntry).createReader();
+  const readBatch = () => new Promise<FileSystemEntry[]>((resolve, reject) => reader.readEntries(resolve, reject));
+  for (let batch = await readBatch(); batch.length > 0; batch = await readBatch()) yield* batch;
+}
+
+function openFile(file: DroppedItem): Promise<File> {
+  if ('getFile' in file) return file.getFile();
+  return new Promise((resolve, reject) => (file as FileSystemFileEntry).file(resolve, reject));
 }

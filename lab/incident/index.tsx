@@ -13,7 +13,7 @@
 // Invariants: only steps that gave their recorded result are shown. A bad file is listed with its problem, and does not
 // affect the other files. A replay yields to the browser often (browser.ts), and a new choice of files cancels it.
 //
-// Example: an operator drops the recorder folders of four replicas. The viewer opens in the worst outage that it has
+// Example: an operator drops the recorder folders of four replicas. The viewer opens in the longest outage that it has
 // found, with its cause as the headline. "Previous step" and "Next step" then move through the steps of all four
 // replicas in order of time.
 
@@ -31,13 +31,22 @@ export function Incident() {
   const [share, setShare] = useState(0);
   const [notice, setNotice] = useState('');
   const loaded = result?.files === files ? result : null;
+  const isShown = loaded !== null && loaded.tracks.length > 0;
+  const isLoading = loaded === null && files.length > 0;
+  const folderButton = isShown || isLoading ? 'Add a folder' : 'Choose a folder';
   const add = (more: readonly FlightFile[]) => {
-    setNotice(more.length === 0 ? 'No .flight file is in there.' : '');
-    if (more.length > 0) setFiles([...(loaded?.tracks.map(({ file }) => file) ?? files), ...more]);
+    setNotice(
+      more.length === 0 ? "No .flight file is in there. Choose a copy of a replica's data/recorder folder." : '',
+    );
+    // Another drop may have added files while this one's folders were searched.
+    if (more.length > 0)
+      setFiles((open) => [...(open === loaded?.files ? loaded.tracks.map(({ file }) => file) : open), ...more]);
   };
   const isOver = useDrop((data) =>
     droppedFiles(data).then(add, (error: Error) =>
-      setNotice(toSentence(`the folder cannot be searched: ${error.message}`)),
+      setNotice(
+        `${toSentence(`the folder cannot be searched: ${error.message}`)} Make a readable copy of data/recorder, and open it with "${folderButton}".`,
+      ),
     ),
   );
   useEffect(() => {
@@ -50,8 +59,6 @@ export function Incident() {
     return () => stop.abort();
   }, [files]);
 
-  const isShown = loaded !== null && loaded.tracks.length > 0;
-  const isLoading = loaded === null && files.length > 0;
   const prompt = isLoading
     ? `Replaying ${pluralize(files.length, 'file')}…`
     : 'Drop the flight recordings of one or several replicas here';
@@ -72,7 +79,7 @@ export function Incident() {
         {isLoading && <progress aria-label="Replayed" value={share} />}
         <div class="incident-row">
           <Chooser words={isShown || isLoading ? 'Add files' : 'Choose files'} onFiles={add} />
-          <Chooser words={isShown || isLoading ? 'Add a folder' : 'Choose a folder'} onFiles={add} isFolder />
+          <Chooser words={folderButton} onFiles={add} isFolder />
           {(isShown || isLoading) && (
             <button type="button" class="edge" onClick={() => setFiles([])}>
               {isShown ? 'Close' : 'Cancel'}
@@ -83,13 +90,14 @@ export function Incident() {
           <p class="soft">
             Copy <span class="mono">data/recorder/</span> from each replica. The files stay in this browser.
             <br />
-            For an example, run <span class="mono">npm run sim -- --seed 9 --record example</span>.
+            For an example, run <span class="mono">npm run sim -- --seed 1 --n 4 --ms 3000 --record example</span> in a
+            clone, and drop the folder <span class="mono">example</span> here.
           </p>
         )}
       </div>
       {notice !== '' && (
         <p class="incident-problems" role="alert">
-          {notice} Choose a copy of a replica's data/recorder folder.
+          {notice}
         </p>
       )}
       {loaded !== null && loaded.problems.length > 0 && <Problems problems={loaded.problems} />}
