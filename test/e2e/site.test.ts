@@ -14,7 +14,7 @@ import { Program } from '../support/program.ts';
 
 t.setTimeout(0);
 
-/** Questions of an operator, each with the guide that answers it. */
+/** Questions of an operator, each with the guide that answers it, and perhaps the start of a section's anchor. */
 const QUESTIONS = {
   'How do I sign with an HSM?': 'sign-in-a-device',
   'genesis ceremony': 'found-a-network',
@@ -34,6 +34,16 @@ const QUESTIONS = {
   troubleshooting: 'find-out-why-it-stalls',
   'a firm leaves the consortium': 'change-members',
   'firewall ports': 'found-a-network',
+  'incident viewer': 'replay-an-incident',
+  postmortem: 'replay-an-incident',
+  linearizability: '../reference/reads',
+  idempotent: '../learn/own-ledger#duplicate',
+  idempotence: '../learn/own-ledger#duplicate',
+  'exactly once': '../learn/own-ledger#deduplication',
+  'at least once': '../learn/own-ledger#deduplication',
+  'Idempotency-Key': '../learn/own-ledger#duplicate',
+  duplicates: '../learn/own-ledger#duplicate',
+  'replay protection': '../learn/own-ledger#duplicate',
 };
 const BASE = '/synod/';
 
@@ -103,18 +113,29 @@ t.test('the sidebar has every page for users', async (t) => {
   );
 });
 
-t.test("the front page leads to the HTTP reference, the course, and the SDK's reference", async (t) => {
-  for (const [name, title] of Object.entries({ 'HTTP API': /HTTP/, Course: /Learn Paxos/, 'SDK reference': /SDK/ })) {
-    await page.goto(home);
-    await keepScreenshot('front');
-    await page.getByRole('link', { name, exact: true }).click();
-    await eventually(`${name} opens`, async () => title.test(await page.title().catch(() => '')));
-  }
+t.test(
+  "the front page leads to the HTTP reference, the course, the incident viewer and the SDK's reference",
+  async (t) => {
+    const titles = {
+      'HTTP API': /HTTP/,
+      Course: /Learn Paxos/,
+      'Incident viewer': /synod incident/,
+      'Replay an incident': /synod incident/,
+      'SDK reference': /SDK/,
+    };
+    for (const [name, title] of Object.entries(titles)) {
+      await page.goto(home);
+      await keepScreenshot('front');
+      await page.getByRole('link', { name, exact: true }).click();
+      await eventually(`${name} opens`, async () => title.test(await page.title().catch(() => '')));
+    }
 
-  const { exports } = JSON.parse(readFileSync(projectPath('package.json'), 'utf8'));
-  for (const subpath of Object.keys(exports)) t.match(read('sdk/index.html'), `>${subpath.replace('.', 'synod')}</a>`);
-  t.match(read('sdk/classes/synod.Client.html'), 'submitBundle');
-});
+    const { exports } = JSON.parse(readFileSync(projectPath('package.json'), 'utf8'));
+    for (const subpath of Object.keys(exports))
+      t.match(read('sdk/index.html'), `>${subpath.replace('.', 'synod')}</a>`);
+    t.match(read('sdk/classes/synod.Client.html'), 'submitBundle');
+  },
+);
 
 t.test("an operator's question finds its guide among the first three results", async (t) => {
   await page.goto(home, { waitUntil: 'networkidle' });
@@ -129,9 +150,15 @@ t.test("an operator's question finds its guide among the first three results", a
     await results.first().waitFor();
 
     const links = await Promise.all((await results.all()).slice(0, 3).map((result) => result.getAttribute('href')));
-    t.match(links.join(' '), posix.join('/how-to', `${guide}.html`), question);
+    t.match(links.join(' '), posix.join('/how-to', guide.replace(/#|$/, '.html$&')), question);
   }
   await keepScreenshot('search');
+});
+
+t.test('the top bar fits on a tablet', async (t) => {
+  await page.setViewportSize({ width: 768, height: 1_024 });
+  await page.goto(home);
+  t.equal(await page.evaluate('document.documentElement.scrollWidth'), 768);
 });
 
 t.test('no page is wider than a phone, throws, or asks another host', async (t) => {

@@ -2,7 +2,8 @@
 //
 // The Markdown files stay readable in a clone and on GitHub, so they contain nothing for the site. pages.mjs copies
 // them into a temporary folder and adapts their links. VitePress builds that folder, with config.mjs and theme/.
-// The course and the SDK's reference are finished HTML, and are served beside the pages. A dead link fails the build.
+// The course, the incident viewer and the SDK's reference are finished HTML, and are served beside the pages.
+// A dead link fails the build.
 
 import { cpSync, existsSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';

@@ -4,8 +4,9 @@ import { readFileSync } from 'node:fs';
 import { slug } from 'github-slugger';
 import { search } from './search.mjs';
 
-// These two are not pages of VitePress. The target makes the browser load them itself.
+// These are not pages of VitePress. The target makes the browser load them itself.
 const course = { text: 'Course', link: '/playground.html', target: '_self' };
+const incidentViewer = { text: 'Incident viewer', link: '/incident.html', target: '_self' };
 const sdkReference = { text: 'SDK reference', link: '/sdk/index.html', target: '_self' };
 
 const linksIn = (markdown) =>
@@ -40,6 +41,7 @@ export default {
       { text: 'HTTP API', link: '/docs/reference/http' },
       sdkReference,
       course,
+      incidentViewer,
     ],
     sidebar: [
       { text: 'Overview', link: '/README' },

@@ -2,12 +2,20 @@
 // VitePress sends `processTerm` and `boostDocument` to the browser as text, so they must use nothing outside
 // themselves.
 
-/** Returns the stem of a word, so that "rotate", "rotating" and "rotation" match. Returns null for a filler word. */
+/**
+ * Returns the stem of a word, so that "rotate" matches "rotation", and "idempotent" matches "idempotency".
+ * Returns null for a filler word.
+ */
 function processTerm(term) {
   const word = term.toLowerCase();
   const isFiller =
     /^(an?|and|are|can|do|does|for|from|how|i|in|is|it|my|of|on|or|our|should|the|to|we|what|which|with|your)$/;
-  return isFiller.test(word) ? null : word.replace(/(?<=\w{3})(ings?|ions?|ed|es?|(?<!s)s)$/, '');
+  if (isFiller.test(word)) return null;
+  return word
+    .replace(/(?<=\w{4}[ae]n)(c(y|ies|es?)|tly)$/, 't')
+    .replace(/(?<=\w{3})bilit(y|ies)$/, 'ble')
+    .replace(/(?<=\w{3})ie[sd]$/, 'y')
+    .replace(/(?<=\w{3})(ings?|ions?|ed|es?|(?<!s)s)$/, '');
 }
 
 /** Returns the weight of a section, given its URL. */
