@@ -3,7 +3,7 @@
 
 import t, { type Test } from 'tap';
 import { healthStatusOf, safetyOf } from '../../lab/course/page/reading.ts';
-import { frameAt, walletsAt } from '../../lab/course/play/moment.ts';
+import { frameAt, replicaAt, walletsAt } from '../../lab/course/play/moment.ts';
 import { play, type Run } from '../../lab/course/play/play.ts';
 import { canRun, SCENE_NAMES, type SceneName, sceneOf } from '../../lab/course/play/scenes.ts';
 import { type Act, act } from '../../lab/course/play/script.ts';
@@ -106,6 +106,16 @@ t.test('a new member that forgets stays down in crash-fault mode', async (t) => 
     acts: [act(200, 'join'), act(1_200, 'forget', 4), act(1_400, 'start', 4)],
   });
   t.same([run.failure, last(run, 4)], [null, undefined]);
+});
+
+t.test('CFT-R-1: a member that forgets after another has joined refuses to start, and the rest go on', async (t) => {
+  for (const protocol of protocols.filter((each) => each !== 'pbft')) {
+    const { script } = sceneOf('joins', protocol);
+    const run = play({ ...script, acts: [...script.acts, act(3_000, 'forget', 1), act(4_000, 'start', 1)] });
+    orders(t, run);
+    t.has(replicaAt(run, 1, run.ms), { role: 'down', state: 'refuses to start' }, protocol);
+    t.same([run.failure, last(run, 1)], [null, undefined]);
+  }
 });
 
 t.test('one key never forks', async (t) => {

@@ -45,10 +45,10 @@ export interface ReplicaMoment {
 
 export function replicaAt(run: Run, id: number, at: number): ReplicaMoment {
   const { protocol } = run.script;
-  const { replicas, stolen, members } = frameAt(run, at);
+  const { replicas, stolen, members, refusing } = frameAt(run, at);
   const none = { state: '', block: '', isDecided: false, prepares: [], commits: [], timer: null };
   const replica = replicas[id];
-  if (!replica) return { ...none, role: 'down' };
+  if (!replica) return { ...none, role: 'down', state: refusing.includes(id) ? 'refuses to start' : '' };
   const { phase, primary, height, timeoutMs, baseTimeoutMs, waits } = replica.explanation;
   const { quorum } = quorumsAmong(protocol, members);
   const decided = run.decisions.findLast((each) => each.id === id && each.at <= at && each.height <= height + 1);

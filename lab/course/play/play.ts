@@ -99,6 +99,8 @@ export interface PlayFrame {
   readonly deceived: readonly number[];
   /** Pairs of replicas, as `connectionName` writes them. */
   readonly cut: readonly string[];
+  /** The replicas that have lost their disk in crash-fault mode, and therefore refuse to start (CFT-R-1). */
+  readonly refusing: readonly number[];
 }
 
 export interface Decision {
@@ -158,11 +160,11 @@ class Player {
   readonly #pledges: TimedPledge[] = [];
   readonly #names = new Map<string, string>();
   readonly #cut = new Set<string>();
+  readonly #refusing = new Set<number>();
   readonly #flights: Flight[] = [];
   readonly #decisions: Decision[] = [];
   readonly #transactions: { at: number; doneAt: number | null; to: number; bundle: SignedBundle }[] = [];
   #hasJoined = false;
-  #isJoinerLost = false;
 
   constructor(script: Script) {
     const { protocol, n, seed } = script;
@@ -264,7 +266,9 @@ class Player {
     const thief = this.#thief;
     const { n } = this.#script;
     const node = cluster.nodes[id]!;
-    if (id === n && (!node.wasMember || this.#isJoinerLost)) return;
+    // The new member would run as an observer until it refuses. It stays down instead, as links of this version expect.
+    const isJoinerLost = () => id === n && this.#refusing.has(n);
+    if ((id === n && !node.wasMember) || isJoinerLost()) return;
     switch (verb) {
       case 'pay':
       case 'double':
@@ -279,10 +283,8 @@ class Player {
         cluster.crash(id);
         node.disk.become(new SimDisk());
         node.keyring.lose();
-        // The new member would start as an observer, and `forgives` would not see its later refusal.
-        if (id === n && !isByzantine(this.#script.protocol)) this.#isJoinerLost = true;
-        else cluster.boot(id);
-        return;
+        if (!isByzantine(this.#script.protocol)) this.#refusing.add(id);
+        return isJoinerLost() ? undefined : cluster.boot(id);
       case 'steal':
         return thief.steal(id);
       case 'deceive':
@@ -393,7 +395,8 @@ class Player {
       const explanation = core.explain();
       return { explanation, next: core.explainHeight(asHeight(explanation.height + 1)) };
     });
-    return { replicas, members, stolen: [...byzantine], deceived: [...this.#thief.deceived], cut: [...this.#cut] };
+    const faults = { deceived: [...this.#thief.deceived], cut: [...this.#cut], refusing: [...this.#refusing] };
+    return { replicas, members, stolen: [...byzantine], ...faults };
   }
 
   /** Audits the verified messages that arrived. The audit does not know which keys were stolen. */

@@ -321,10 +321,14 @@ export class SimReplica {
     return disk.latestEpoch.epoch;
   }
 
-  /** Ends the current role, and begins the next one. */
+  /** Ends the current role, and begins the next one. If that role cannot start, the process ends, as at any start. */
   #goOn(last: RoleHistory['last'], ...from: Parameters<SimReplica['boot']>): void {
     this.#last = last;
-    this.boot(...from);
+    try {
+      this.boot(...from);
+    } catch (error) {
+      this.world.broke(this, error);
+    }
   }
 
   #runs(core: Core, self: ReplicaId): void {
