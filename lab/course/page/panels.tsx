@@ -1,8 +1,9 @@
 // The two free modes of the playground: the game (levels.ts) and the scenes (lab/course/play/scenes.ts). Each puts its
 // text and its choices beside the picture of theatre.tsx.
 //
-// They treat the visitor's acts differently. In the game, an act is added to the script, and the level's tools act at
-// time 0. In a scene, an act replaces the future: all later acts are dropped, except the payments.
+// They treat the visitor's acts differently. In the game, an act is added to the script. The level's tools act at time
+// 0, and so does a move that comes too late to matter (levels.ts). In a scene, an act replaces the future: all later
+// acts are dropped, except the payments.
 
 import { useMemo } from 'preact/hooks';
 import type { Protocol } from '../../../protocol/base/modes.ts';
@@ -11,7 +12,7 @@ import { canRun, PROTOCOL_TITLES, SCENE_NAMES, sceneOf } from '../play/scenes.ts
 import { type Act, act, type Script, scriptOf, scriptText, type Verb } from '../play/script.ts';
 import { Bar } from './bar.tsx';
 import { useClock } from './clock.tsx';
-import { LEVELS, TOOL_LABELS } from './levels.ts';
+import { isTooLate, LEVELS, TOOL_LABELS, withActsFromStart } from './levels.ts';
 import { healthStatusOf } from './reading.ts';
 import { Theatre } from './theatre.tsx';
 import { type PlaygroundVisit, useRun, variantOf, withActs } from './visit.ts';
@@ -31,6 +32,8 @@ export function Game({ visit }: { visit: PlaygroundVisit }) {
     const others = script.acts.filter((each) => !is(verb, id)(each));
     visit.load(others.length < script.acts.length ? { ...script, acts: others } : withActs(script, [act(0, verb, id)]));
   };
+  const add = (acts: Act[], now: number) =>
+    isTooLate(run, now) ? visit.load(withActsFromStart(script, acts)) : visit.load(withActs(script, acts), now);
   return (
     <>
       <Bar>
@@ -47,7 +50,7 @@ export function Game({ visit }: { visit: PlaygroundVisit }) {
           ))}
         </nav>
       </Bar>
-      <Theatre {...{ run, clock }} isFree act={(acts, now) => visit.load(withActs(script, acts), now)}>
+      <Theatre {...{ run, clock }} isFree act={add}>
         <section class="sheet lesson lead" aria-label="Level">
           <h1>{level.title}</h1>
           <p class="sentence" aria-live="polite">
