@@ -12,13 +12,14 @@
 //
 // The address holds the script and the moment (visit.ts). An act of the visitor changes the script, and loads a new
 // address. So every run is a link, and the browser's Back button undoes an act. A link is untrusted: if its script does
-// not parse, the page shows the error instead of a run.
+// not parse, or its run throws, the page shows the error instead of a run.
 //
 // Example: at `#playground/scenes`, the visitor kills node-0 after 1.2 s. The address gets `acts=1200.kill.0` and
 // `at=1200`. The run is computed again, and plays on from that moment.
 
 import './playground.css';
-import { useLayoutEffect, useMemo, useState } from 'preact/hooks';
+import type { ComponentChildren } from 'preact';
+import { useErrorBoundary, useLayoutEffect, useMemo, useState } from 'preact/hooks';
 import { Headline } from '../../../daemon/web-ui/views/headline.tsx';
 import { momentIn, parseScript, ScriptError, scriptText } from '../play/script.ts';
 import { Bar } from './bar.tsx';
@@ -61,13 +62,30 @@ export function Playground() {
   return (
     <div class="playground">
       {visit instanceof ScriptError ? (
-        <>
-          <Bar />
-          <Headline tone="bad" words="this link cannot be played" action={visit.message} />
-        </>
+        <Unplayable reason={visit.message} />
       ) : (
-        <mode.View visit={visit} />
+        <ErrorBoundary visit={visit}>
+          <mode.View visit={visit} />
+        </ErrorBoundary>
       )}
     </div>
+  );
+}
+
+/** Shows an error of its children in their place, until the next visit. */
+function ErrorBoundary({ visit, children }: { visit: PlaygroundVisit; children: ComponentChildren }) {
+  const [failedVisit, setFailedVisit] = useState<PlaygroundVisit | null>(null);
+  const [error] = useErrorBoundary(() => setFailedVisit(visit));
+  if (failedVisit !== visit) return children;
+  const remedy = 'The browser’s Back button undoes your last action.';
+  return <Unplayable reason={`You found a bug in synod. Please report the link. ${remedy} ${error}`} />;
+}
+
+function Unplayable({ reason }: { reason: string }) {
+  return (
+    <>
+      <Bar />
+      <Headline tone="bad" words="this link cannot be played" action={reason} />
+    </>
   );
 }

@@ -1,5 +1,6 @@
 // Shows one page of the course (course.ts): the opening, a step, or a chapter's rules and code. The address names the
-// chapter and the step, such as `#playground/course/raft/2`.
+// chapter and the step, such as `#playground/course/raft/2`. The rules and code, opened from that step, are
+// `#playground/course/raft/source/2`.
 //
 // A step plays either a model of a paper or synod's real code, and says which.
 //   - In a model, the visitor can only answer a question. The number of the choice is one more part of the address.
@@ -8,7 +9,7 @@
 // An answer is judged by what happens, once the changed run has played to its end.
 
 import type { ComponentChildren } from 'preact';
-import { useEffect, useMemo, useState } from 'preact/hooks';
+import { useEffect, useLayoutEffect, useMemo, useState } from 'preact/hooks';
 import { FRAME_MS } from '../play/play.ts';
 import { scriptOf, scriptText } from '../play/script.ts';
 import { Bar } from './bar.tsx';
@@ -23,7 +24,7 @@ const AFTER_ACT_MS = 2_400;
 /** How many times slower than real time a run plays after the visitor's own act. */
 const SLOWDOWN_BY_HAND = { step: 20, question: 4 } as const;
 
-const addressOf = ({ name }: Chapter, step: number | string = 1) => `#playground/course/${name}/${step}`;
+const addressOf = ({ name }: Chapter, step: number | string) => `#playground/course/${name}/${step}`;
 const PAGES = CHAPTERS.flatMap((chapter) => chapter.steps.map((_, i) => addressOf(chapter, i + 1)));
 
 interface Place<Step = CourseStep> {
@@ -45,7 +46,10 @@ const MarkedText = ({ text }: { text: string }) => (
 );
 
 export function Course({ visit }: { visit: PlaygroundVisit }) {
-  const [, name, page = '1'] = visit.path;
+  const [, name, ...rest] = visit.path;
+  const isSource = rest[0] === 'source';
+  const page = rest[isSource ? 1 : 0] ?? '1';
+  useLayoutEffect(() => void scrollTo(0, 0), [name, page, isSource]);
   const chapter = CHAPTERS.find((each) => each.name === name);
   if (chapter === undefined) return <Opening />;
   const number = Math.max(1, Math.min(chapter.steps.length, Number.parseInt(page, 10) || 1));
@@ -57,7 +61,7 @@ export function Course({ visit }: { visit: PlaygroundVisit }) {
       <Bar>
         <progress aria-label="Course" max={PAGES.length} value={PAGES.indexOf(addressOf(chapter, number)) + 1} />
       </Bar>
-      {page === 'source' ? <Source chapter={chapter} /> : lesson}
+      {isSource ? <Source {...{ chapter, number }} /> : lesson}
     </>
   );
 }
@@ -138,7 +142,7 @@ function RealLesson(place: Place<RealStep>) {
       }
     >
       <Words {...place} isSolved={isSolved} isChanged={isByHand}>
-        {question && !isSolved && (
+        {question && (
           <div class="row">
             {Object.entries(question.choices).map(([label, acts]) => {
               const chosen = scriptOf(`${written}_${acts}`, own.ms);
@@ -197,7 +201,11 @@ function Words(props: Place & { isSolved: boolean | null; isChanged: boolean; ch
           {isOpen ? 'Skip' : onward}
         </a>
         <p class="soft small origin">
-          {'story' in step ? <b>A model of the paper</b> : <a href={addressOf(chapter, 'source')}>synod’s real code</a>}
+          {'story' in step ? (
+            <b>A model of the paper</b>
+          ) : (
+            <a href={addressOf(chapter, `source/${number}`)}>synod’s real code</a>
+          )}
           <cite>{source}</cite>
         </p>
       </div>
@@ -206,7 +214,7 @@ function Words(props: Place & { isSolved: boolean | null; isChanged: boolean; ch
 }
 
 /** The page holds its own copy, so that it needs no network. */
-function Source({ chapter }: { chapter: Chapter }) {
+function Source({ chapter, number }: Pick<Place, 'chapter' | 'number'>) {
   const [texts, setTexts] = useState<Readonly<Record<string, string>>>({});
   useEffect(() => void import('synod:sources').then(({ sources }) => setTexts(sources)), []);
   return (
@@ -221,7 +229,7 @@ function Source({ chapter }: { chapter: Chapter }) {
         </p>
       ))}
       <p>
-        <a href={addressOf(chapter)}>Back to the chapter</a>
+        <a href={addressOf(chapter, number)}>Back to the chapter</a>
       </p>
       <h2>{chapter.code}, which synod runs</h2>
       <pre class="mono">{texts[chapter.code]}</pre>

@@ -2,7 +2,7 @@
 // a chosen replica, and the logs (logs.tsx). The course, the game and the scenes put their text beside it.
 //
 // The theatre never changes a run itself. A move becomes acts at the start of the present frame, and goes to the
-// caller, which loads a new script. After a fork or a failed check, the run has ended, and no move is taken.
+// caller, which loads a new script. After a fork or a failed check, or if a link could not hold it, no move is taken.
 
 import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
@@ -12,13 +12,16 @@ import { flightsAt, frameAt, nameOf } from '../play/moment.ts';
 import { isBrokenAt } from '../play/narration.ts';
 import { pictureAt, type Simplification } from '../play/picture.ts';
 import { connectionName, FRAME_MS, type Run } from '../play/play.ts';
-import { type Act, act, applies, scriptText, type Verb } from '../play/script.ts';
+import { type Act, act, applies, SCRIPT_LIMITS, scriptText, type Verb } from '../play/script.ts';
 import { Controls, type PlayClock } from './clock.tsx';
 import { Logs } from './logs.tsx';
 import { safetyOf } from './reading.ts';
 import { Stage, type StageProps } from './stage.tsx';
 
 type Move = readonly [Verb, ...number[]];
+
+/** The most acts that one button adds: a theft, and its victim. */
+const MOVE_ACTS_MAX = 2;
 
 interface ScreenProps extends StageProps {
   readonly clock: PlayClock;
@@ -65,26 +68,42 @@ export function Theatre({ run, clock, simple, hasLiars = true, isFree = false, a
   const row = useRef<HTMLDivElement>(null);
   useLayoutEffect(() => setChosen(null), [run, clock.from]);
   useLayoutEffect(() => {
-    if (chosen !== null) row.current?.querySelector('button')?.focus();
+    if (chosen === null) return;
+    row.current?.querySelector('button')?.focus({ preventScroll: true });
+    row.current?.scrollIntoView({ block: 'nearest' });
   }, [chosen]);
+  // The buttons of a replica vanish with its move. The focus returns to that replica, and the view to the picture.
+  const [moved, setMoved] = useState<{ id: number } | null>(null);
+  useLayoutEffect(() => {
+    const theatre = row.current?.closest('.theatre');
+    if (moved === null || !theatre) return;
+    theatre.querySelectorAll<SVGElement>('.halo')[moved.id]?.focus({ preventScroll: true });
+    for (const part of ['.lead', '.stage']) theatre.querySelector(part)?.scrollIntoView({ block: 'nearest' });
+  }, [moved]);
   const frame = frameAt(run, at);
   const now = Math.floor(at / FRAME_MS) * FRAME_MS;
   const hasEnded = isBrokenAt(run, at);
+  const isFull = run.script.acts.length + MOVE_ACTS_MAX > SCRIPT_LIMITS.acts;
+  let refusal = hasEnded ? 'The run ends here. Go back in time to try something else.' : null;
+  if (isFull) refusal = 'A link can hold no more actions. The browser’s Back button undoes the last one.';
   const move = (...made: Move[]) => {
-    if (hasEnded) return;
+    if (refusal !== null) return;
     const acts = made.map((each) => act(now, ...each));
     make(acts, now);
+  };
+  const moveReplica = (id: number, made: Move[]) => {
+    move(...made);
+    setChosen(null);
+    setMoved({ id });
   };
   const safety = safetyOf(run, frame);
   const moves = (
     <div ref={row} class="row moves">
-      {chosen !== null && chosen < frame.members && !hasEnded ? (
-        <Moves {...{ run, at, hasLiars, move }} id={chosen} />
+      {chosen !== null && chosen < frame.members && refusal === null ? (
+        <Moves {...{ run, at, hasLiars }} id={chosen} move={(...made) => moveReplica(chosen, made)} />
       ) : (
         <p class="soft small">
-          {hasEnded
-            ? 'The run ends here. Go back in time to try something else.'
-            : `Touch a server to kill it${hasLiars ? ' or make it lie' : ''}, or a connection to cut it.`}{' '}
+          {refusal ?? `Touch a server to kill it${hasLiars ? ' or make it lie' : ''}, or a connection to cut it.`}{' '}
           {!simple &&
             (isByzantine(run.script.protocol)
               ? 'Hollow dots and the inner ring are first votes. Full dots and the outer ring are second votes.'
@@ -183,7 +202,7 @@ function Share({ run, at }: { run: Run; at: number }) {
         <input class="mono" readOnly value={link} onFocus={({ currentTarget }) => currentTarget.select()} />
       </label>
       <p class="soft small">
-        <span class="mono">npm run sim -- --script 'LINK'</span> repeats the run, with the trace{' '}
+        <code class="mono">npm run sim -- --script '{scriptText(run.script)}'</code> repeats the run, with the trace{' '}
         <span class="mono digest">{run.digest}</span>.
       </p>
       <details>
