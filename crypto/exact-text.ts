@@ -28,6 +28,22 @@ export function decodeUtf8(bytes: Bytes): string | undefined {
   }
 }
 
+/** Returns the encoding that the byte order mark names, or UTF-8. */
+export function encodingOf([first, second]: Bytes): string {
+  if (first === 0xfe && second === 0xff) return 'utf-16be';
+  if (first === 0xff && second === 0xfe) return 'utf-16le';
+  return 'utf-8';
+}
+
+/** Returns a file's text without a byte order mark, and with LF as the end of each line. Undefined if it is not text. */
+export function decodeSavedText(bytes: Bytes): string | undefined {
+  try {
+    return new TextDecoder(encodingOf(bytes), { fatal: true }).decode(bytes).replaceAll('\r\n', '\n');
+  } catch {
+    return undefined;
+  }
+}
+
 const escapeChar = (char: string): string => NAMED[char] ?? `\\u{${char.codePointAt(0)!.toString(16)}}`;
 
 /** Returns one line, with escapes for hidden characters, for backslashes, and for a space at either end. */

@@ -9,6 +9,7 @@
 
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
 import { InexactJson, parsePortable } from '../crypto/exact-json.ts';
+import { decodeSavedText, encodingOf } from '../crypto/exact-text.ts';
 
 const CHUNK_BYTES = 1 << 16;
 /** Far more than any document of synod has, and far less than `JSON.stringify` can follow. */
@@ -60,13 +61,6 @@ export function decodeTextFile(bytes: Uint8Array): string {
   return new TextDecoder(encodingOf(bytes)).decode(bytes).replaceAll('\r\n', '\n');
 }
 
-/** Returns the encoding that the byte order mark names, or UTF-8. */
-function encodingOf([first, second]: Uint8Array): string {
-  if (first === 0xfe && second === 0xff) return 'utf-16be';
-  if (first === 0xff && second === 0xfe) return 'utf-16le';
-  return 'utf-8';
-}
-
 /** [EXACT-1] Returns what `decodeTextFile` returns, but only for valid text. @throws InputError */
 export function decodeTextStrictly(bytes: Uint8Array, source: string): string {
   const text = decodeTextFile(bytes);
@@ -78,17 +72,9 @@ export function decodeTextStrictly(bytes: Uint8Array, source: string): string {
 
   // A valid text may hold U+FFFD too.
   const replacedAt = text.indexOf('\uFFFD');
-  if (replacedAt >= 0 && !isValidText(bytes)) throw refuse(replacedAt, `not ${encodingOf(bytes).toUpperCase()}`);
+  if (replacedAt >= 0 && decodeSavedText(bytes) === undefined)
+    throw refuse(replacedAt, `not ${encodingOf(bytes).toUpperCase()}`);
   return text;
-}
-
-function isValidText(bytes: Uint8Array): boolean {
-  try {
-    new TextDecoder(encodingOf(bytes), { fatal: true }).decode(bytes);
-    return true;
-  } catch {
-    return false;
-  }
 }
 
 /** @throws InputError if the file is too large, or is not valid text */
