@@ -23,11 +23,23 @@ export interface ReaderPosition {
 
 const chainIdPrefix = (chainId: Bytes): string => toHex(chainId.subarray(0, 4));
 
+/** The parts of a position that name its block. The hashes are in hex. */
+export interface BlockLabel {
+  readonly chainId: string;
+  readonly epoch: number;
+  readonly height: number;
+  readonly blockHash: string;
+}
+
+/** Returns the position after `count` transactions of this block. */
+export const formatPosition = ({ chainId, epoch, height, blockHash }: BlockLabel, count: number): string =>
+  `${chainId.slice(0, 8)}-${epoch}-${height}-${count}-${blockHash}`;
+
 /** Returns a function that gives the position after so many transactions of this block. */
 export function positionFormatter({ header, hash }: Pick<Block, 'header' | 'hash'>): (count: number) => string {
-  const block = `${chainIdPrefix(header.chainId)}-${header.epoch}-${header.height}`;
-  const hex = toHex(hash);
-  return (count) => `${block}-${count}-${hex}`;
+  const { chainId, epoch, height } = header;
+  const block = { chainId: chainIdPrefix(chainId), epoch, height, blockHash: toHex(hash) };
+  return (count) => formatPosition(block, count);
 }
 
 /** True if the text has the form of a position in a block. */

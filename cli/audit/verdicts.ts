@@ -46,7 +46,7 @@ function toLines(file: string, result: Verdict | ExplainedError): string[] {
   const indent = (line: string): string => `  ${line}`;
   if (!('exit' in result)) return [`proved: ${file}`, ...result.lines.map(indent)];
 
-  // The sentence for an invalid proof often says no more than the headline.
+  // The sentence for an invalid proof may say no more than the headline.
   const headline = `not proved: ${file}`;
   const reason = result.sentence === headline ? [] : [result.sentence.replace(`${headline}: `, '')];
   return [`${headline} [${result.code}]`, ...[...reason, ...result.remedy].map(indent)];

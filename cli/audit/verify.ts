@@ -20,8 +20,8 @@ import { addEpochProofsInOrder, withAcceptedRecoveries } from '../../client/gene
 import { tryParseJsonAs } from '../../client/json.ts';
 import { throwIfEpochsRefused } from '../../client/ledger/certified-state.ts';
 import { renewProof } from '../../client/proofs/renew-proof.ts';
-import { splitSharedProof } from '../../client/proofs/shared-proof.ts';
-import { type ProvenFacts, peekFirstBytes, verifyProof } from '../../client/proofs/verify-proof.ts';
+import { joinSharedProof, parseSavedAnswer, verifyProofOrAnswer } from '../../client/proofs/saved-answer.ts';
+import { type ProvenFacts, peekFirstBytes } from '../../client/proofs/verify-proof.ts';
 import { readAllUpTo } from '../../client/read-whole.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { jsonForDisplay } from '../../crypto/exact-text.ts';
@@ -63,7 +63,7 @@ const define = () =>
       '<file...>',
       'a proof: a receipt from `synod submit --receipt`, blocks from `synod audit export`, a file from `synod ' +
         "audit evidence --out`, a block, a checkpoint, a file of epochs, or a proof of an application's result or state " +
-        'from the SDK, the HTTP API or the block explorer',
+        "from the SDK, the HTTP API or the block explorer; or a node's whole answer with a proof inside",
     )
     .option(
       '--transaction <hash|file>',
@@ -100,6 +100,7 @@ its signers are in force. After that, renew it with --renew. A genesis file alon
 
 Examples:
   $ synod verify hello.receipt --network net/genesis.json
+  $ synod verify answer.json --network net/genesis.json
   $ synod verify hello.receipt --network net/genesis.json --epochs net.epochs
   $ synod verify receipts/*.receipt --network net/genesis.json --json
   $ synod verify payment.proof --network net/genesis.json --transaction payment.bin
@@ -161,8 +162,8 @@ async function verifyOneFile(file: string, trusted: TrustedFiles, options: Optio
 
   const { fields, lines } = await withProof(file, (content) => {
     // A mistake in the file shows before the command asks for a passphrase or goes online.
-    if (options.renew) requireJsonProof(content);
     const proof = extracted === undefined ? content : extractProof(requireJsonProof(content));
+    if (options.renew) requireRenewable(file, proof);
     return withBasis(trusted, options, (basis) => verifyAndSave(file, proof, basis, { transaction, extracted }));
   });
   await (options.json ? writeJson({ valid: true, ...fields }) : writeLine(lines));
@@ -213,9 +214,11 @@ async function verifyAndSave(
   { trusted, epochs, knowsEpochs, renew }: Basis,
   { transaction, extracted }: SingleFileOptions,
 ): Promise<Verdict> {
-  const proof = renew === undefined ? given : await renew(requireJsonProof(given));
+  const proof = renew === undefined ? given : await renew(requireRenewable(file, given));
   const known = { epochs, recoveries: trusted.genesis.recoveries ?? [], transaction };
-  const facts = await verifyProof(proof, trusted.document, known).catch((error) => throwNotProved(file, proof, error));
+  const facts = await verifyProofOrAnswer(proof, trusted.document, known).catch((error) =>
+    throwNotProved(file, proof, error),
+  );
 
   // Nothing is written before every check has passed.
   if (extracted !== undefined) {
@@ -284,14 +287,16 @@ function requireJsonProof(proof: ProofContent): string {
   throw usageError('--renew and --extract are for receipts and answers', 'Export or fetch this file again.');
 }
 
+function requireRenewable(file: string, proof: ProofContent): string {
+  const text = requireJsonProof(proof);
+  if (parseSavedAnswer(text) === null) return text;
+  throw usageError(`--renew cannot replace ${file}, which has more than a proof`, 'Add --extract NEW-FILE.');
+}
+
 /** Returns the proof in a node's answer, without the claims that nothing proves. Returns any other text unchanged. */
 function extractProof(answer: string): string {
   const shared = tryParseJsonAs(z.object({ sharedProof: sharedProofSchema }), answer);
-  if (shared !== null) {
-    const { receipts, outcomes } = splitSharedProof(shared.sharedProof);
-    const submission = `{"kind":"submission","receipts":[${receipts}],"outcomes":[${outcomes}]}`;
-    return jsonForDisplay(parseJsonText(submission, 'the shared proof'));
-  }
+  if (shared !== null) return jsonForDisplay(parseJsonText(joinSharedProof(shared.sharedProof), 'the shared proof'));
 
   const named = z.looseObject({ kind: z.string() });
   const proof = tryParseJsonAs(z.object({ proof: named }), answer)?.proof ?? tryParseJsonAs(named, answer);
@@ -301,7 +306,7 @@ function extractProof(answer: string): string {
 /** Throws the reason why the file proves nothing. For bad JSON, the reason has the line and the column. */
 function throwNotProved(file: string, proof: ProofContent, error: unknown): never {
   if (!(error instanceof ClientError) || error.code !== 'proof-invalid') throw error;
-  const { reason, at, remedy } = error.details;
+  const { reason, problem, remedy } = error.details;
 
   if (reason === 'proof-malformed' && typeof proof === 'string' && !isCheckpoint(proof) && !isProofTooLarge(proof))
     try {
@@ -310,7 +315,7 @@ function throwNotProved(file: string, proof: ProofContent, error: unknown): neve
       throwAsMalformed(file)(inputError);
     }
 
-  const sentence = `not proved: ${file}${at === '' ? '' : `: ${at}`}`;
+  const sentence = `not proved: ${file}: ${problem}`;
   throw new CommandError({ refused: String(reason), sentence, remedy: String(remedy) });
 }
 

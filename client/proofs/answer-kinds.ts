@@ -48,7 +48,7 @@ export const answerVerifiers = {
 function verifyStateAnswer({ file, text, document, known }: Answer) {
   const { height, hash, epoch, trust } = verifyState(text, document, known);
   if (sortedJson({ ...file, ...NO_CLAIM }) !== sortedJson(file))
-    throw invalidProofError('claim-unchecked', "only the application's own verifier can check this value");
+    throw invalidProofError('claim-unchecked', `only the application's own verifier can check the field "value"`);
   return {
     lines: [`the application hash ${toHex(hash)} after block ${height},`],
     fields: { kind: 'state' as const, epoch, trust, height, hash: toHex(hash) },

@@ -1,5 +1,9 @@
-// The error of a proof that fails, with what its holder should do. Every tool shows the same remedy for a reason.
+// The error of a proof that fails, with what is wrong and what its holder should do. Every tool shows these sentences.
+//
+// A refusal blames the genesis document only if another document could change the verdict. A file that names the right
+// chain and still fails was changed or damaged.
 
+import { jsonForDisplay } from '../../crypto/exact-text.ts';
 import { ClientError } from '../errors.ts';
 
 /** The chain id is the hash of the genesis document, so an editor that saves the document can change the id. */
@@ -7,33 +11,89 @@ export const SAME_GENESIS_BYTES =
   'All nodes need the same bytes: new line ends or a byte order mark make another chain.';
 export const CHECK_GENESIS = `Is this the genesis document of the right network, byte for byte? ${SAME_GENESIS_BYTES}`;
 
-const unknownEpoch =
-  'It is of an epoch that it does not prove: give --epochs (GET /v1/epochs at the HTTP API of a replica).';
-const otherHistory =
-  'Do not trust it. It was signed with keys of an epoch that has ended, and is not in the history that ended it.';
-const outdated =
-  "The network has changed since, and its signatures no longer count. Renew it: `synod verify FILE --renew --network DIR`, or the SDK's `renewProof`.";
+/** An error quotes this much of a field's name. */
+const FIELD_CHARS_MAX = 80;
 
-const remedies: Readonly<Record<string, string>> = {
-  'claim-unchecked':
-    'Believe only the proof in this answer. `synod verify FILE --extract NEW-FILE` verifies and saves that proof.',
-  'proof-malformed': 'Do not trust it. A proof names its kind, and has only the fields of that kind.',
-  'transaction-other': 'The file proves something else. Ask for the proof of the transaction that you expect.',
-  'certificate-epoch': unknownEpoch,
-  'evidence-epoch': unknownEpoch,
-  'state-uncertified': `Do not trust it. If it lacks its epoch proofs, give --epochs. ${CHECK_GENESIS}`,
-  'certificate-span': otherHistory,
-  'epoch-fork': otherHistory,
-  'rules-unknown': 'The chain has switched to rules that this version does not know. Verify with a later version.',
-  'recovery-unknown':
-    'A quorum of this network had lost its memory, and its operators have recovered it. Ask them for the hash of the recovery, and give it with --recovery.',
-  'inclusion-unproven': `${outdated} A chain file must be exported again.`,
-  'proof-outdated': outdated,
-  'checkpoint-epoch': "Its signers' keys are no longer in force. Fetch a later checkpoint.",
-};
+const CHANGED = 'Do not trust the file: it was changed or damaged. Get it again, as a node or synod wrote it.';
+const ONLY_THE_PROOF = 'To verify and save only the proof, run `synod verify FILE --extract NEW-FILE`.';
+const GIVE_EPOCHS = 'give `synod verify` the answer of GET /v1/epochs with --epochs';
+const RENEW = "Renew it: `synod verify FILE --renew --network DIR`, or the SDK's `renewProof`.";
+const OUTDATED = 'the network has changed since, and its signatures no longer count';
 
-/** Returns the error `proof-invalid`. `reason` is a stable code, and `at` names the part of the file that failed. */
+/** Each row has the reasons, what is wrong, and the remedy if that is not `CHANGED`. The first matching row counts. */
+const EXPLANATIONS: readonly (readonly [reasons: RegExp, problem: string, remedy?: string])[] = [
+  [/^claim-false$/, 'the answer differs from its proof', `Do not trust the answer. ${ONLY_THE_PROOF}`],
+  [/^claim-unchecked$/, 'the file claims more than it proves', `Do not trust those claims. ${ONLY_THE_PROOF}`],
+  [
+    /^proof-malformed$/,
+    'the file is not a well-formed proof',
+    "Give a proof, or a node's answer with a proof, as the node or synod wrote it.",
+  ],
+  [
+    /^transaction-other$/,
+    'the file is not about this transaction',
+    'Ask for the proof of the transaction that you expect.',
+  ],
+  [
+    /^chain-mismatch$|-other-chain$|^checkpoint-origin$/,
+    'the file and the genesis document do not belong together',
+    CHECK_GENESIS,
+  ],
+  [
+    /^(certificate|evidence)-epoch$/,
+    'the file names an epoch that it does not prove',
+    `If that epoch exists, ${GIVE_EPOCHS}.`,
+  ],
+  [
+    /^state-uncertified$/,
+    'the signatures of a quorum do not certify this state',
+    `Do not trust the file: it was changed, or is of another chain. If it lacks its epoch proofs, ${GIVE_EPOCHS}.`,
+  ],
+  [
+    /^certificate-span$|^epoch-fork$/,
+    'the file was signed with keys of an epoch that has ended, and is not in the history that ended it',
+    'Do not trust the file.',
+  ],
+  [
+    /^rules-unknown$/,
+    'the chain has switched to rules that this version does not know',
+    'Verify with a later version.',
+  ],
+  [
+    /^recovery-unknown$/,
+    'a quorum of this network had lost its memory, and its operators have recovered it',
+    'Ask the operators for the hash of the recovery, and give it to `synod verify` with --recovery.',
+  ],
+  [/^inclusion-unproven$/, OUTDATED, `${RENEW} A chain file must be exported again.`],
+  [/^proof-outdated$/, OUTDATED, RENEW],
+  [/^checkpoint-epoch$/, "its signers' keys are no longer in force", 'Fetch a later checkpoint.'],
+  [/^receipt-range$/, 'the block does not hold this "transaction" at this "index", by the hashes in "proof"'],
+  [/^receipt-trust$/, 'the receipt misstates the trust that its chain needs'],
+  [/^block-body-mismatch$/, "the transactions are not those that the block's header names"],
+  [/^certificate-position$/, 'the members have signed another block than the one in the file'],
+  [/^chain-broken$/, 'a block does not follow from the block before it'],
+  [/-below-quorum$|^chain-uncertified$/, 'too few members have signed'],
+  [/signature|-unknown$/, 'a signature is not valid for its signer and for what the file says'],
+  [/^certificate-/, "the list of the members' signatures is not valid"],
+  [/-unproven$/, 'the file shows another result than the members have signed'],
+  [/^evidence-/, 'the messages in the file prove no offence'],
+  [/-malformed$/, 'a part of the file is malformed'],
+];
+
+/** Returns the words for a field of a file, with escapes for hidden characters. */
+export const quoteField = (path: readonly PropertyKey[]): string =>
+  `the field ${jsonForDisplay(path.join('.').slice(0, FIELD_CHARS_MAX))}`;
+
+/**
+ * Returns the error `proof-invalid`.
+ * @param reason a stable code
+ * @param at the name of the field that failed, or words for the part of the file that failed
+ */
 export function invalidProofError(reason: string, at = ''): ClientError {
-  const remedy = remedies[reason] ?? `Do not trust it. ${CHECK_GENESIS}`;
-  return new ClientError('proof-invalid', { reason, at, remedy });
+  const row = EXPLANATIONS.find(([reasons]) => reasons.test(reason));
+  const [, words = 'a part of the file breaks the rules of the chain', remedy = CHANGED] = row ?? [];
+
+  const addsNothing = at === '' || words.includes(`"${at}"`);
+  const place = at.includes(' ') ? `: ${at}` : `, at "${at}"`;
+  return new ClientError('proof-invalid', { reason, at, problem: addsNothing ? words : words + place, remedy });
 }

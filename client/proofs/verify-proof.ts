@@ -14,14 +14,15 @@
 //
 // People read a file and trust the exit code. So a file passes only if each of its fields belongs to its kind, and
 // equals what was proved. A node's answer with further claims is refused, although the proof inside it may be true.
+// saved-answer.ts checks such an answer for people.
 //
 // Example: a forger edits a refused payment to say "applied", and attaches the true proof of another payment. No kind
 // has both sets of fields. If the forger sends that true proof alone, the option `transaction` refuses it.
 
 import * as z from 'zod/mini';
 import { type Bytes, concat, toHex } from '../../crypto/bytes.ts';
-import { parseExact } from '../../crypto/exact-json.ts';
-import { decodeUtf8, jsonForDisplay } from '../../crypto/exact-text.ts';
+import { InexactJson, parseExact } from '../../crypto/exact-json.ts';
+import { decodeUtf8 } from '../../crypto/exact-text.ts';
 import { native } from '../../crypto/native.ts';
 import { isProofTooLarge, JSON_CHARS_MAX } from '../../protocol/verify/proof-size.ts';
 import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
@@ -46,7 +47,7 @@ import {
   verifyReceiptProof,
   withTrustAssumptions,
 } from './log-kinds.ts';
-import { invalidProofError } from './not-proved.ts';
+import { invalidProofError, quoteField } from './not-proved.ts';
 import { blockSchema } from './served-block.ts';
 
 /** What a proof shows. Look at `kind` first: the other fields depend on it. `text` says the same in sentences. */
@@ -63,8 +64,6 @@ type Fields = Awaited<ReturnType<typeof verifyByKind>>['fields'];
 
 /** The domain tag at the start of a binary file. */
 const TAG_BYTES = 16;
-/** An error quotes this much of a field's name. */
-const FIELD_CHARS_MAX = 80;
 const TOO_LARGE = 'larger than any proof of this kind';
 export const submissionSchema = z.strictObject({
   kind: z.literal('submission'),
@@ -90,7 +89,8 @@ type FileVerifier = Verifier & { readonly document: Bytes; readonly recoveries: 
  *   If neither these epochs nor the file prove an accepted recovery, the result has `missingRecoveries`.
  * @param known.transaction the transaction that you expect, as bytes or as their SHA-256 in hex. A proof of anything
  *   else is refused, and the result leaves out other receipts and outcomes. The transaction may still be `refused`.
- * @throws {@link ClientError} `proof-invalid`, with a stable code in `details.reason` and advice in `details.remedy`.
+ * @throws {@link ClientError} `proof-invalid`, with a stable code in `details.reason`, the fault in words in
+ *   `details.problem`, and advice in `details.remedy`.
  * @throws {@link ClientError} `genesis-invalid`, `genesis-older`, `option-unknown`, `option-invalid`, or a code of
  *   {@link verifyState}, for the other arguments.
  *
@@ -180,17 +180,34 @@ function parseProofJson(text: string) {
   let json: Record<string, unknown>;
   try {
     json = Object(parseExact(text));
-  } catch {
-    throw invalidProofError('proof-malformed', 'no JSON, or a repeated field, or an inexact number');
+  } catch (error) {
+    throw invalidProofError(
+      'proof-malformed',
+      error instanceof InexactJson ? error.message : 'it is not complete JSON',
+    );
   }
 
   const { data, error } = proofSchema.safeParse(json);
   if (error === undefined) return data;
-  if (Object(json.proof).kind || json.sharedProof || json.fresh)
-    throw invalidProofError('claim-unchecked', 'an answer, with more than its proof');
+  if (isSavedAnswer(json)) throw invalidProofError('claim-unchecked', 'an answer, with more than its proof');
+  if (json.kind === undefined) throw invalidProofError('proof-malformed', describeFileWithoutKind(json));
+
   const issue = error.issues[0]!;
   const path = [...issue.path, ...(issue.code === 'unrecognized_keys' ? issue.keys.slice(0, 1) : [])];
-  throw invalidProofError('proof-malformed', `the field ${jsonForDisplay(path.join('.').slice(0, FIELD_CHARS_MAX))}`);
+  const flaw = issue.code === 'unrecognized_keys' ? 'does not belong to this kind' : 'is missing or malformed';
+  throw invalidProofError('proof-malformed', `${quoteField(path)} ${flaw}`);
+}
+
+/** True if the JSON is a node's answer with more than its proof. */
+export function isSavedAnswer(json: unknown): boolean {
+  const { proof, sharedProof, fresh } = Object(json);
+  return Boolean(Object(proof).kind || sharedProof || fresh);
+}
+
+function describeFileWithoutKind(json: Record<string, unknown>): string {
+  if (json.synod && json.members) return 'it is a genesis document';
+  const isBareAnswer = (json.status || json.error) && json.proof === undefined;
+  return isBareAnswer ? 'it is an answer without a proof' : 'it has no field "kind"';
 }
 
 /** Verifies every part. Beside receipts, an outcome must belong to one of them, since a reader would assume that. */

@@ -139,7 +139,7 @@ t.test('a reader can verify the recorded receipt under the recorded genesis docu
     t.match(await extract('proof', '--transaction', other), { code: 3, stderr: /transaction-other/ });
   t.match(await extract('proof'), { code: 0, stdout: /^proved/, stderr: /Believe only proof/ });
   t.match(await extract('answer.json'), { stderr: /exists/ });
-  t.match(await verify('answer.json'), { code: 3, stderr: /claim-unchecked.*--extract/s }, 'the answer is kept');
+  t.match(await verify('answer.json'), { code: 0, stdout: /^proved.*not checked: "bundle",/s }, 'the answer is kept');
   t.match(await verify('proof', '--transaction', 'sent'), { code: 0 });
   t.equal(outputOf('Compute the chain id'), `${JSON.parse(answer).proof.receipts[0].chainId}  -\n`);
 });

@@ -45,7 +45,7 @@ t.test("the README's commands run as printed, and the demo prints the same", asy
     const text = readFileSync(join(cwd, file), 'utf8');
     writeFileSync(join(cwd, file), text.replace(btoa('pay bob 5'), btoa('pay eve 5')));
     t.match(
-      await synod(['verify', file, '--extract', 'changed.proof', '--network', 'data/demo'], { cwd }),
+      await synod(['verify', file, '--network', 'data/demo'], { cwd }),
       { code: 3, stderr: /receipt-range/ },
       'a changed answer proves nothing',
     );

@@ -46,7 +46,7 @@ const withoutApplication: readonly Example[] = [
       'The body of the request is the transaction. The answer comes when its block is decided. ' +
       "The field `proof` proves the transaction's position to anybody who has the " +
       '[genesis document](wire.md#fetch-the-genesis-document). ' +
-      'To check it, save both as files, and run `synod verify answer.json --extract proof.json --network genesis.json`.',
+      'To check it, save both as files, and run `synod verify answer.json --network genesis.json`.',
     command: `curl -s "$API/v1/transactions" ${BYTES} --data-binary 'pay bob 5'`,
   },
   {

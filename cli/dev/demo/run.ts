@@ -292,7 +292,7 @@ function printHints(display: Display, { network, directory }: Stage): void {
     commandLine`  curl -s ${http}/v1/transactions -H 'content-type: application/octet-stream' -d 'pay bob 5' | tee hello.json`,
     commandLine`  curl -s ${`${http}/v1/deliver?from=newest`}`,
     'Then check its receipt, and look around:',
-    commandLine`  npx synod verify hello.json --extract hello.proof --network ${directory}`,
+    commandLine`  npx synod verify hello.json --network ${directory}`,
     commandLine`  curl ${http}/v1/status`,
     commandLine`  curl ${http}/v1/blocks/1`,
     commandLine`  npx synod status --network ${directory}`,
