@@ -1,4 +1,5 @@
-// Verifies a proof of any kind in the browser, with the code of `synod verify`. receipt.tsx loads this file on demand.
+// Verifies a proof or a saved answer in the browser, with the code and the sentences of `synod verify`. receipt.tsx
+// loads this file on demand.
 //
 // The result names everything that it takes on trust: whose genesis document was used, whether the chain is in
 // crash-fault mode, and whether the server sent epoch proofs. Without those proofs, the keys that signed may be
@@ -6,12 +7,14 @@
 
 import { ClientError } from '../../../client/errors.ts';
 import { decodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
-import { verifyProof } from '../../../client/proofs/verify-proof.ts';
+import { verifyProofOrAnswer } from '../../../client/proofs/saved-answer.ts';
 import { toHex } from '../../../crypto/bytes.ts';
+import { decodeSavedText, encodingOf, escapeControls, escapeForDisplay } from '../../../crypto/exact-text.ts';
 import { native as crypto } from '../../../crypto/native.ts';
-import { parseGenesis } from '../../../protocol/chain/genesis.ts';
+import { type GenesisProblem, parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { JSON_CHARS_MAX, RECEIPT_CHARS_MAX } from '../../../protocol/verify/proof-size.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
+import { capitalize, toSentence } from '../format.ts';
 import type { Tone } from '../model.ts';
 import { fetchOrThrow } from './source.ts';
 
@@ -21,6 +24,8 @@ export interface VerifierResult {
   readonly lines: readonly string[];
 }
 
+const BINARY_TAG = 'synod-v1:';
+
 const readBytes = async (from: Blob | Response) => new Uint8Array(await from.arrayBuffer());
 const tryFetchBytes = (path: string) =>
   fetchOrThrow(path)
@@ -28,20 +33,31 @@ const tryFetchBytes = (path: string) =>
     .catch(() => null);
 const notCheckedResult = (...lines: string[]): VerifierResult => ({ tone: 'warn', title: 'Not checked.', lines });
 
-export async function checkProofFile(proof: File, ownGenesis: File | undefined): Promise<VerifierResult> {
-  if (proof.size > JSON_CHARS_MAX || (ownGenesis?.size ?? 0) > RECEIPT_CHARS_MAX)
+/** The shared sentences mark commands for a terminal. Never pass a user's text. */
+const quoteCommands = (sentence: string): string => sentence.replaceAll('`', '"');
+
+/** Returns the verdict on a proof. Without a proof, returns only what is wrong with the visitor's genesis document. */
+export async function checkProofFile(
+  proof: File | undefined,
+  ownGenesis: File | undefined,
+): Promise<VerifierResult | undefined> {
+  if ((proof?.size ?? 0) > JSON_CHARS_MAX || (ownGenesis?.size ?? 0) > RECEIPT_CHARS_MAX)
     return notCheckedResult('The file is too large for this page. Choose another file, or use "synod verify".');
 
-  const [bytes, proofs] = await Promise.all([
-    ownGenesis ? readBytes(ownGenesis) : tryFetchBytes('v1/genesis'),
-    tryFetchBytes('v1/epochs'),
-  ]);
+  const bytes = await (ownGenesis ? readBytes(ownGenesis) : tryFetchBytes('v1/genesis'));
   if (bytes === null) return notCheckedResult('The server sent no genesis document. Add your own.');
   const genesis = parseGenesis(crypto, bytes, new TextDecoder().decode(bytes));
   if ('refused' in genesis)
-    return notCheckedResult(`The genesis document is invalid [${genesis.refused}]. Choose the network's genesis.json.`);
+    return ownGenesis
+      ? notCheckedResult(
+          describeWrongGenesis(ownGenesis.name, bytes, genesis),
+          "Remove it, or choose the network's genesis.json.",
+        )
+      : notCheckedResult(`The server's genesis document is invalid [${genesis.refused}]. Add your own.`);
+  if (proof === undefined) return undefined;
 
   // The server can withhold epoch proofs, but it cannot invent them.
+  const proofs = await tryFetchBytes('v1/epochs');
   const known = proofs && decodeEpochsFile(proofs, genesis);
   const epochs = known instanceof EpochChain ? known : new EpochChain({ genesis, crypto });
   const basis = ownGenesis
@@ -49,16 +65,35 @@ export async function checkProofFile(proof: File, ownGenesis: File | undefined):
     : `Checked against the server's genesis document. Add your own, or compare the chain id: ${toHex(genesis.chainId)}.`;
 
   try {
-    const { text } = await verifyProof(await readBytes(proof), bytes, { epochs: epochs.proofs });
-    const [title = '', ...lines] = text.replace(/^./, (first) => first.toUpperCase()).split('\n');
-    if (known !== epochs) lines.push('The server sent no usable epoch proofs, so the keys that signed may be retired.');
+    const { text } = await verifyProofOrAnswer(decodeProof(await readBytes(proof)), bytes, { epochs: epochs.proofs });
+    const [title = '', ...lines] = capitalize(text).split('\n');
+    if (known !== epochs)
+      lines.push('The server sent no epoch proofs of this chain, so the keys that signed may be retired.');
     return { tone: 'good', title, lines: [...lines, basis] };
   } catch (error) {
-    if (!(error instanceof ClientError) || error.code !== 'proof-invalid') throw error;
+    if (!(error instanceof ClientError)) throw error;
+    if (error.code !== 'proof-invalid') return notCheckedResult(quoteCommands(error.message), 'Use "synod verify".');
+    const { reason, problem, remedy } = error.details;
     return {
       tone: 'bad',
-      title: `Not proved [${error.details.reason}].`,
-      lines: [String(error.details.remedy), basis],
+      title: `Not proved [${reason}].`,
+      lines: [toSentence(String(problem)), quoteCommands(String(remedy)), basis],
     };
   }
+}
+
+/** Returns a proof in text as an editor or a shell may have saved it, and a binary proof unchanged. */
+function decodeProof(bytes: Uint8Array): string | Uint8Array {
+  const isBinary = decodeSavedText(bytes.subarray(0, BINARY_TAG.length)) === BINARY_TAG;
+  return isBinary ? bytes : (decodeSavedText(bytes) ?? bytes);
+}
+
+/** Says why the visitor's file cannot serve as the genesis document. */
+function describeWrongGenesis(name: string, bytes: Uint8Array, { field, problem }: GenesisProblem): string {
+  const file = `Your file "${escapeForDisplay(name)}"`;
+  const text = decodeSavedText(bytes) ?? '';
+  if (!/"synod"\s*:/.test(text))
+    return `${file} is not a genesis document${/"kind"\s*:/.test(text) ? ': it looks like a proof' : ''}.`;
+  if (encodingOf(bytes) !== 'utf-8') return `${file} was saved as UTF-16, but a genesis document counts byte for byte.`;
+  return toSentence(escapeControls(`${file} is not a valid genesis document: ${field}: ${problem}`));
 }
