@@ -25,6 +25,7 @@ import { existsSync, readdirSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
 import { Argument, Command, InvalidArgumentError, Option } from 'commander';
 import { ClientError } from '../../client/errors.ts';
+import { describeNonGenesis } from '../../client/proofs/not-proved.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { readOwnToken } from '../../daemon/access/local-credentials.ts';
@@ -253,12 +254,22 @@ export const findGenesis = (where: NetworkSelection): LoadedGenesis =>
  * default, because the sender of the proof may have put a false document there.
  */
 export function findTrustedFiles(where: NetworkSelection): LoadedGenesis & Location {
-  if (selectNetworkPath(where).source !== CURRENT_FOLDER)
-    return { ...locateNetworkFiles(where), ...findGenesis(where) };
-  throw usageError(
-    'which network? A genesis document in the current folder may have come with the file to check',
-    'If you trust this folder, give `--network .`. Otherwise give your own genesis file, or set SYNOD_NETWORK.',
-  );
+  if (selectNetworkPath(where).source === CURRENT_FOLDER)
+    throw usageError(
+      'which network? A genesis document in the current folder may have come with the file to check',
+      'If you trust this folder, give `--network .`. Otherwise give your own genesis file, or set SYNOD_NETWORK.',
+    );
+
+  const location = locateNetworkFiles(where);
+  const loaded = loadGenesis(native, location.genesisFile);
+  const isOtherJson = 'refused' in loaded && loaded.field === 'synod';
+  const otherKind = isOtherJson ? describeNonGenesis(readTextFile(loaded.file, fileBytesMax)) : null;
+  if (otherKind === null) return { ...location, ...unwrapOrThrow(loaded) };
+  throw new CommandError({
+    code: 'genesis-invalid',
+    sentence: `${location.genesisFile} ${otherKind}`,
+    remedy: "Give the network's genesis.json with --network.",
+  });
 }
 
 export interface KnownReplica {

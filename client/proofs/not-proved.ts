@@ -11,6 +11,12 @@ export const SAME_GENESIS_BYTES =
   'All nodes need the same bytes: new line ends or a byte order mark make another chain.';
 export const CHECK_GENESIS = `Is this the genesis document of the right network, byte for byte? ${SAME_GENESIS_BYTES}`;
 
+/** Returns the words for a file that was given as the genesis document and is something else. Null if it may be one. */
+export function describeNonGenesis(text: string): string | null {
+  if (/"synod"\s*:/.test(text)) return null;
+  return `is not a genesis document${/"kind"\s*:/.test(text) ? ': it looks like a proof' : ''}`;
+}
+
 /** An error quotes this much of a field's name. */
 const FIELD_CHARS_MAX = 80;
 

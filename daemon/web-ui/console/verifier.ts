@@ -7,6 +7,7 @@
 
 import { ClientError } from '../../../client/errors.ts';
 import { decodeEpochsFile } from '../../../client/proofs/epochs-file.ts';
+import { describeNonGenesis } from '../../../client/proofs/not-proved.ts';
 import { verifyProofOrAnswer } from '../../../client/proofs/saved-answer.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { decodeSavedText, encodingOf, escapeControls, escapeForDisplay } from '../../../crypto/exact-text.ts';
@@ -91,9 +92,8 @@ function decodeProof(bytes: Uint8Array): string | Uint8Array {
 /** Says why the visitor's file cannot serve as the genesis document. */
 function describeWrongGenesis(name: string, bytes: Uint8Array, { field, problem }: GenesisProblem): string {
   const file = `Your file "${escapeForDisplay(name)}"`;
-  const text = decodeSavedText(bytes) ?? '';
-  if (!/"synod"\s*:/.test(text))
-    return `${file} is not a genesis document${/"kind"\s*:/.test(text) ? ': it looks like a proof' : ''}.`;
+  const otherKind = describeNonGenesis(decodeSavedText(bytes) ?? '');
+  if (otherKind !== null) return `${file} ${otherKind}.`;
   if (encodingOf(bytes) !== 'utf-8') return `${file} was saved as UTF-16, but a genesis document counts byte for byte.`;
   return toSentence(escapeControls(`${file} is not a valid genesis document: ${field}: ${problem}`));
 }

@@ -110,6 +110,7 @@ t.test('a crowd', async (t) => {
       t.has(verifyOutcomeProof(outcomes[n]!, genesis, bytes), { value: n });
     }
     writeFileSync(join(net.dir, 'answer.json'), text);
+    await net.ok('verify', 'answer.json', '--network', 'net/genesis.json');
     await net.ok('verify', 'answer.json', '--extract', 'proof.json', '--network', 'net/genesis.json');
   });
 

@@ -66,6 +66,10 @@ t.test('[PRF-1] the command gives each saved answer its verdict', async (t) => {
   for (const [at, verdict] of stdout.split(/\n(?=\S)/).entries()) t.match(verdict, VERDICTS[files[at]!]!, files[at]!);
 
   t.match(JSON.parse((await verify('hello.json', '--json')).stdout), { valid: true, uncheckedFields: ['bundle'] });
+  t.match(await synod(['verify', 'hello.json', '--network', 'eve.json'], { cwd: net.dir }), {
+    code: 2,
+    stderr: 'eve.json is not a genesis document: it looks like a proof',
+  });
   t.match(await verify('hello.json', '--renew'), { code: 2, stderr: /more than a proof.*--extract/s });
 });
 
@@ -136,5 +140,12 @@ for (const width of [1280, 390])
     await page.goBack();
     t.equal(await card.innerText(), before);
     await inspect('proved');
+
+    step(t, 'without its server, the card says that it cannot check');
+    await page.reload();
+    await card.waitFor();
+    await page.context().setOffline(true);
+    await card.getByLabel('Receipt or other proof').setInputFiles(pathOf('hello.json'));
+    await shows('The server did not send the code for this check');
     t.same(faults, []);
   });
