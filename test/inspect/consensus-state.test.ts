@@ -159,12 +159,25 @@ t.test('[WHY-29] a member that is cut off is behind, and takes a working leader 
   }
 });
 
-t.test('[WHY-29] an older report under load makes no member behind', async (t) => {
+t.test('[WHY-29] an older report under load makes no member fall behind, but its row is not 0 behind', async (t) => {
   const { cluster, client } = begin('raft');
   order(cluster, client);
   const earlier = explain(cluster, 2);
   order(cluster, client);
-  t.equal(look(cluster, (each) => (each.self === 2 ? earlier : each)).sentences[1], 'no member is behind');
+  const { sentences, cells, overview } = look(cluster, (each) => (each.self === 2 ? earlier : each));
+  t.equal(sentences[1], 'every member keeps up');
+  t.strictSame(
+    cells.map(({ behind }) => behind),
+    ['0', '0', '1'],
+  );
+
+  const gaps = [{ from: 1, to: 2 }];
+  const members = overview.members.map((each, id) => (id === 1 ? { ...each, own: { ...each.own!, gaps } } : each));
+  const withGap = buildConsensusTable({ ...overview, members })!;
+  t.strictSame(
+    [withGap.sentences[1], withGap.rows[1]![withGap.columns.indexOf('behind')]],
+    ['node-1 lacks 2 older blocks', '2'],
+  );
 });
 
 t.test('[WHY-29] an election shows its candidate, and a deposed leader does not count', async (t) => {

@@ -44,6 +44,8 @@ interface Row extends Omit<Partial<NamedConsensus>, 'state'> {
   readonly state: NamedConsensus['state'] | 'no report' | 'no leader' | 'catching up' | undefined;
   /** The ballot or term of `leader`. */
   readonly leaderNumber: number;
+  /** The blocks between this member's height and the highest one in the table. */
+  readonly trails: number;
 }
 
 export const vocabularyOfOverview = ({ chain, members }: Overview): Vocabulary =>
@@ -54,7 +56,11 @@ export function buildConsensusTable(overview: Overview): ConsensusTable | null {
   const vocabulary = vocabularyOfOverview(overview);
   if (!isCrashFault(vocabulary)) return null;
 
-  const rows = overview.members.map((member) => rowOf(member, vocabulary));
+  const highest = Math.max(...overview.members.map(({ height }) => height ?? 0));
+  const rows = overview.members.map((member) => ({
+    ...rowOf(member, vocabulary),
+    trails: member.isAuxiliary ? 0 : highest - (member.height ?? highest),
+  }));
   const leader = findLeader(rows);
   const lastStepDown = findLastStepDown(rows, leader);
   const columns = COLUMNS.filter(([, protocols]) => protocols.test(overview.chain.protocol));
@@ -76,7 +82,7 @@ export function buildConsensusTable(overview: Overview): ConsensusTable | null {
   };
 }
 
-function rowOf(member: MemberStatus, vocabulary: Vocabulary): Row {
+function rowOf(member: MemberStatus, vocabulary: Vocabulary): Omit<Row, 'trails'> {
   const { name, own, view, height } = member;
   const leaderNumber = vocabulary.numberOf(view ?? 0);
   if (own === null) return { member, leaderNumber, state: 'no report' };
@@ -112,9 +118,19 @@ const COLUMNS: readonly (readonly [string, RegExp, (row: Row) => string | number
   ['decided', /paxos/, ({ decided, member }) => (member.isAuxiliary ? '-' : decided)],
   ['last index', /raft/, ({ accepted }) => accepted],
   ['commit index', /raft/, ({ decided }) => decided],
-  ['behind', /./, ({ member }) => (member.isAuxiliary ? '-' : (member.behindBlocks ?? undefined))],
+  ['behind', /./, formatLag],
   ['suspects leader', /^(?!basic)/, ({ suspectsLeader }) => formatFlag(suspectsLeader)],
 ];
+
+export const countBlocksIn = (gaps: readonly { readonly from: number; readonly to: number }[]): number =>
+  gaps.reduce((sum, { from, to }) => sum + to - from + 1, 0);
+
+/** Returns 0 only if the member lacks no block, although `behindBlocks` is also 0 while the member keeps up. */
+function formatLag({ member: { isAuxiliary, behindBlocks, own }, trails }: Row): string | undefined {
+  if (isAuxiliary) return '-';
+  if (behindBlocks === null || behindBlocks === undefined) return undefined;
+  return String(Math.max(behindBlocks, trails) + countBlocksIn(own?.gaps ?? []));
+}
 
 function formatFlag(flag: boolean | undefined): string | undefined {
   if (flag === undefined) return undefined;
@@ -165,11 +181,17 @@ function describeLag(rows: readonly Row[]): string[] {
   const sentences = rows.flatMap(({ member: { name, own, behindBlocks, isAuxiliary } }) => {
     const lag = behindBlocks && !isAuxiliary ? `${pluralize(behindBlocks, 'block')} behind` : null;
     if (own === null) return `${name} gives no report${lag === null ? '' : `, and is ${lag} by its last message`}`;
-    return lag === null ? [] : `${name} is ${lag}`;
+
+    const older = isAuxiliary ? 0 : countBlocksIn(own.gaps);
+    return [
+      ...(lag === null ? [] : [`${name} is ${lag}`]),
+      ...(older === 0 ? [] : [`${name} lacks ${pluralize(older, 'older block')}`]),
+    ];
   });
 
   if (rows.every(({ state }) => state === 'no report')) return [];
-  return sentences.length === 0 && !isFromOldRelease(rows) ? ['no member is behind'] : sentences;
+  if (sentences.length > 0 || isFromOldRelease(rows)) return sentences;
+  return [rows.some(({ trails }) => trails > 0) ? 'every member keeps up' : 'no member is behind'];
 }
 
 /** Returns the best informed record of the latest leadership that has ended (protocol/crash/step-down.ts). */
