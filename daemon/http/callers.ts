@@ -1,12 +1,13 @@
 // Finds out who makes an HTTP request, and begins to count the request for that caller. A caller is one of these:
 //   an own user  It holds a token of this node. Its results decide the node's status (telemetry/own-users.ts).
 //   a guest      It needs no token, or holds the commands' token.
-//   a browser    Either of them, when it looks at single blocks. That serves no ledger, and so decides nothing.
-//   a stranger   It is refused, and only its refusal is noted.
+//   a browser    Either of them, when it looks at single blocks or uses the web page. That decides nothing.
+//   a stranger   It is refused, and only its refusal is noted, unless it uses the web page.
 
 import type { IncomingMessage } from 'node:http';
 import type { Access } from '../access/access.ts';
 import { describeExpiry, type ExpiredToken, type TokenHolder } from '../access/tokens.ts';
+import { BROWSING_HEADER } from '../inspect/browsing.ts';
 import type { RequestKind } from '../inspect/why/service.ts';
 import type { Caller, OpenRequest, ServiceMeter } from '../telemetry/service-meter.ts';
 import { type ApiRoute, isProblem } from './exchange.ts';
@@ -26,7 +27,8 @@ interface Call {
   authorize(): TokenHolder | Problem | null;
 }
 
-const isBrowsing = ({ path }: ApiRoute): boolean => /^\/v1\/(blocks|results)/.test(path);
+const isFromPage = ({ request }: Call): boolean => request.method === 'GET' && BROWSING_HEADER in request.headers;
+const isBrowsing = (call: Call): boolean => isFromPage(call) || /^\/v1\/(blocks|results)/.test(call.route.path);
 
 /**
  * [WHY-31] Authorizes the request. `counted` is undefined for a stranger, and for a route that serves operators.
@@ -48,14 +50,14 @@ export function identifyCaller(parts: CallerParts, call: Call) {
 }
 
 function beginRequest(parts: CallerParts, call: Call, bearer: TokenHolder | Problem | null): OpenRequest | undefined {
-  const { kind, route } = call;
+  const { kind } = call;
   if (kind === undefined) return undefined;
 
   const { service } = parts.feed;
   const caller = findCaller(parts, call, bearer);
-  if (caller !== null) return service.beginRequest(isBrowsing(route) ? 'browser' : caller, kind);
+  if (caller !== null) return service.beginRequest(isBrowsing(call) ? 'browser' : caller, kind);
 
-  if (isProblem(bearer)) service.recordRefusal(bearer.code);
+  if (isProblem(bearer) && !isFromPage(call)) service.recordRefusal(bearer.code);
   return undefined;
 }
 
@@ -73,8 +75,9 @@ function findCaller({ access }: CallerParts, { request }: Call, bearer: TokenHol
   return check?.status === 'unreadable' ? { name: 'a-token-holder' } : null;
 }
 
-function maybeRecordExpiry({ access, feed }: CallerParts, { route, kind, request }: Call): void {
-  if (kind === undefined || isBrowsing(route)) return;
+function maybeRecordExpiry({ access, feed }: CallerParts, call: Call): void {
+  const { route, kind, request } = call;
+  if (kind === undefined || isBrowsing(call)) return;
 
   const token = access?.checkToken(request.headers.authorization);
   if (token?.status !== 'expired' || !token.roles.some((role) => role === route.role)) return;

@@ -25,6 +25,7 @@
 import './look.css';
 import { type FunctionComponent, render } from 'preact';
 import { useEffect, useErrorBoundary, useLayoutEffect, useState } from 'preact/hooks';
+import { BROWSING_HEADER } from '../inspect/browsing.ts';
 import { Console } from './console/index.tsx';
 import { capitalize } from './format.ts';
 import { Headline } from './views/headline.tsx';
@@ -34,6 +35,14 @@ const ROUTES = ['console', 'explorer'] as const;
 type Route = (typeof ROUTES)[number];
 
 const loadExplorer = () => import('./explorer/index.tsx').then((part) => part.Explorer).catch(() => NotLoaded);
+
+// The SDK makes some of the explorer's requests, so the mark is set here, where all requests pass.
+const unmarkedFetch = globalThis.fetch;
+globalThis.fetch = (resource, options) => {
+  const headers = new Headers(options?.headers);
+  headers.set(BROWSING_HEADER, '1');
+  return unmarkedFetch(resource, { ...options, headers });
+};
 
 render(<Shell />, document.getElementById('page')!);
 
