@@ -10,6 +10,7 @@ import type { Finding, NetworkOverview } from '../../inspect/reports/feed.ts';
 import { explorerAddress, formatDuration, joinNames, toSentence } from '../format.ts';
 import type { Tone } from '../model.ts';
 import type { History } from './history.ts';
+import { describeTokenRefusal, type RequestFailure } from './source.ts';
 
 export function Card({ title, tone = 'good', children }: { title: string; tone?: Tone; children: ComponentChildren }) {
   return (
@@ -94,11 +95,13 @@ export function Findings({
   title,
   tone,
   findings,
+  names,
   children,
 }: {
   title: string;
   tone: Tone;
   findings: readonly Finding[];
+  names: readonly string[];
   children?: ComponentChildren;
 }) {
   if (findings.length === 0) return null;
@@ -106,7 +109,7 @@ export function Findings({
     <Card title={title} tone={tone}>
       {findings.map(({ code, who, words }) => (
         <p key={`${code} ${who}`}>
-          {toSentence(words)} <span class="mono soft">[{code}]</span>
+          {toSentence(words, names)} <span class="mono soft">[{code}]</span>
         </p>
       ))}
       {children}
@@ -136,7 +139,7 @@ export function PendingChanges({ epoch, changes }: NetworkOverview) {
   );
 }
 
-export function TokenForm({ onToken }: { onToken: (token: string) => void }) {
+export function TokenForm({ refusal, onToken }: { refusal: RequestFailure; onToken: (text: string) => void }) {
   return (
     <Card title="Sign in">
       <form
@@ -146,7 +149,7 @@ export function TokenForm({ onToken }: { onToken: (token: string) => void }) {
         }}
       >
         <label>
-          Token <input name="token" type="password" autocomplete="off" pattern="synod_[!-~]+" required />
+          Token <input name="token" type="password" autocomplete="off" required />
         </label>{' '}
         {isPlainBeyondLoopback(location.href) && (
           <label>
@@ -155,6 +158,9 @@ export function TokenForm({ onToken }: { onToken: (token: string) => void }) {
         )}{' '}
         <button type="submit">Open</button>
       </form>
+      <p role="alert" class="alarm">
+        {describeTokenRefusal(refusal)}
+      </p>
     </Card>
   );
 }

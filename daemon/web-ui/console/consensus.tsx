@@ -7,6 +7,7 @@ import type { NetworkOverview } from '../../inspect/reports/feed.ts';
 import { capitalize, toSentence } from '../format.ts';
 import { MemberLabel } from '../views/seats.tsx';
 import { Card } from './cards.tsx';
+import { namesIn } from './history.ts';
 
 export function ConsensusCard(overview: NetworkOverview) {
   const table = buildConsensusTable(overview);
@@ -14,9 +15,7 @@ export function ConsensusCard(overview: NetworkOverview) {
 
   const { members } = overview;
   const [first = '', ...rest] = table.sentences;
-  // A member's name keeps its spelling at the start of a sentence.
-  const format = (text: string) =>
-    members.some(({ name }) => text.startsWith(`${name} `)) ? `${text}.` : toSentence(text);
+  const format = (text: string) => toSentence(text, namesIn(overview));
   return (
     <Card title="Consensus">
       <p>

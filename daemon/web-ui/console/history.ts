@@ -76,6 +76,10 @@ function keepHighestInSlot<Mark extends FeedEntry>(marks: Mark[], entry: Mark, r
   else if (rank(entry) > rank(last)) marks[marks.length - 1] = entry;
 }
 
+/** Returns the names of the members, and that of the observer if one serves the page. */
+export const namesIn = ({ members, node }: NetworkOverview): string[] =>
+  [...members, ...(node ? [node] : [])].map(({ name }) => name);
+
 /** Returns the history for the time axis. Former members follow the present ones in `names`. */
 export function timelineOf({ overview, blocks, commits, transitions }: History): {
   timeline: Timeline;

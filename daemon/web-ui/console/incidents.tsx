@@ -9,12 +9,14 @@ import type { NetworkOverview } from '../../inspect/reports/feed.ts';
 import type { MergedIncidents } from '../../inspect/reports/incidents.ts';
 import { formatDuration, joinNames, toSentence } from '../format.ts';
 import { Card } from './cards.tsx';
+import { namesIn } from './history.ts';
 import { tryFetchJson } from './source.ts';
 
 const POLL_MS = 15_000;
 const SHOWN = 4;
 
-export function IncidentsCard({ level, source }: NetworkOverview) {
+export function IncidentsCard(overview: NetworkOverview) {
+  const { level, source } = overview;
   const [incidents, setIncidents] = useState<MergedIncidents['incidents']>([]);
   useEffect(() => {
     const poll = () =>
@@ -39,8 +41,10 @@ export function IncidentsCard({ level, source }: NetworkOverview) {
       </span>
       <span>
         {accordingTo.length > 0 && <span class="soft">According to {joinNames(accordingTo)}: </span>}
-        <b class={level === 'stopped' && accordingTo.length === 0 ? 'alarm' : ''}>{toSentence(felt)}</b>{' '}
-        {toSentence(words)}
+        <b class={level === 'stopped' && accordingTo.length === 0 ? 'alarm' : ''}>
+          {toSentence(felt, namesIn(overview))}
+        </b>{' '}
+        {toSentence(words, namesIn(overview))}
       </span>
     </p>
   ));

@@ -9,7 +9,8 @@
 //   connecting  No update has arrived yet.
 //   refused     The server wants a token, and the page asks for one.
 //   live        The page shows the latest overview.
-//   lost        The server has failed or fallen silent. The last overview stays, and the headline gives its time.
+//   lost        The server has failed or fallen silent. The last overview stays, and the headline gives its time. If
+//               the server refuses the feed, the headline gives the server's reason.
 //
 // An old overview must never look like a healthy network, and a lost server must not look like a stopped network.
 // Example: the node that serves the page crashes. The headline turns red, names that node, and adds "The network may
@@ -31,19 +32,20 @@ import { Card, Figures, Findings, PendingChanges, TokenForm } from './cards.tsx'
 import { ConnectivityCard } from './connectivity.tsx';
 import { ConsensusCard } from './consensus.tsx';
 import { Distances } from './distances.tsx';
-import { HISTORY_MS, type History, timelineOf } from './history.ts';
+import { HISTORY_MS, type History, namesIn, timelineOf } from './history.ts';
 import { IncidentsCard } from './incidents.tsx';
 import { Members } from './members.tsx';
 import { ProofCheckCard } from './receipt.tsx';
-import { useFeed } from './source.ts';
+import { type FeedState, useFeed } from './source.ts';
 import { TransactionTracker } from './transaction-tracker.tsx';
 
 const TITLES = { good: '', warn: 'Warning: ', bad: 'Alarm: ' } as const;
 
 export function Console() {
-  const { history, lost, heardAt, refusal, signIn } = useFeed();
+  const feed = useFeed();
+  const { history, lost, refusal, signIn } = feed;
   const overview = history?.overview;
-  const healthStatus = refusal ? tokenRefusalStatus(refusal) : healthStatusOf(overview, lost, heardAt);
+  const healthStatus = healthStatusOf(feed);
   const title = `${history || lost ? TITLES[healthStatus.tone] : ''}${overview?.chain.name ?? 'synod'} console`;
   useEffect(() => {
     document.title = title;
@@ -52,8 +54,8 @@ export function Console() {
   return (
     <div class={lost ? 'console lost' : 'console'}>
       {overview && <Origin {...overview} />}
-      <Headline {...healthStatus} />
-      {refusal && <TokenForm onToken={signIn} />}
+      <Headline {...healthStatus} names={overview ? namesIn(overview) : []} />
+      {refusal && <TokenForm refusal={refusal} onToken={signIn} />}
       {history && <Network history={history} lost={lost} />}
       {(history || lost) && (
         <div class="cards tools">
@@ -65,19 +67,23 @@ export function Console() {
   );
 }
 
-const tokenRefusalStatus = (code: string): HealthStatus => ({
-  tone: 'warn',
-  words: code === 'token-missing' ? 'this console needs a token' : `this node refuses the token (${code})`,
-  action: 'ask its operator for a token with the role "read", from "synod node token create"',
-});
+function healthStatusOf({ history, lost, heardAt, refusal, reason }: FeedState): HealthStatus {
+  if (refusal)
+    return {
+      tone: 'warn',
+      words: 'this console needs a token',
+      action: 'ask the operator of this node for a token with the role "read", from "synod node token create"',
+    };
+  if (reason !== undefined)
+    return { tone: 'warn', words: `this page gets no updates; ${reason}`, action: 'the page tries again by itself' };
 
-function healthStatusOf(overview: NetworkOverview | undefined, lost: boolean, heardAt: number): HealthStatus {
+  const overview = history?.overview;
   if (overview === undefined)
     return lost
       ? {
           tone: 'warn',
-          words: 'this server sends no events of a network',
-          action: 'open the HTTP address of a running replica, or run "synod console"',
+          words: 'no answer from the server of this page',
+          action: 'check that it still runs. This page reconnects by itself',
         }
       : { tone: 'warn', words: 'connecting', action: null };
   if (!lost) return { tone: TONES[overview.level], words: overview.headline, action: overview.action };
@@ -121,6 +127,7 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
     counts: state === 'voting' || (noQuorum && state === 'not-voting'),
   }));
 
+  const names = namesIn(overview);
   const voting = seats.filter(({ counts }) => counts).length;
   // An observer can work although a firewall hides the members' reports from it.
   const lack = ['idle', 'served'].includes(overview.service.code)
@@ -140,7 +147,7 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
       <Seats seats={seats} quorum={quorum} words={overview.level === 'well' ? `a quorum is ${quorum}` : caption} />
       {/* A screen reader announces an accusation only if the region existed before. */}
       <section aria-label="Accusations" aria-live="assertive">
-        <Findings title="Accused members" tone="bad" findings={accusations}>
+        <Findings title="Accused members" tone="bad" findings={accusations} names={names}>
           <a href="#explorer">Check the evidence in the explorer</a>
         </Findings>
       </section>
@@ -149,9 +156,9 @@ function Network({ history, lost }: { history: History; lost: boolean }) {
       <ConnectivityCard {...overview} />
       <Members {...overview} noQuorum={noQuorum} />
       <Distances {...overview} />
-      <Findings title="Other causes" tone="warn" findings={causes} />
-      <Findings title={`Warnings of ${node?.name}`} tone="warn" findings={alerts} />
-      <Findings title="Early warnings" tone="warn" findings={warnings} />
+      <Findings title="Other causes" tone="warn" findings={causes} names={names} />
+      <Findings title={`Warnings of ${node?.name}`} tone="warn" findings={alerts} names={names} />
+      <Findings title="Early warnings" tone="warn" findings={warnings} names={names} />
       <PendingChanges {...overview} />
       <IncidentsCard {...overview} />
       <TimelineCard history={history} lost={lost} />

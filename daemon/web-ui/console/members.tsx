@@ -5,7 +5,7 @@
 // the odd one stands out. If the network has no quorum, nobody's vote counts, and a member that answers is not marked
 // as failing. The oldest block and the forecast for the disk appear whenever the member reports them.
 
-import { buildConsensusTable } from '../../inspect/reports/consensus-table.ts';
+import { buildConsensusTable, countBlocksIn } from '../../inspect/reports/consensus-table.ts';
 import type { MemberStatus, NetworkOverview } from '../../inspect/reports/feed.ts';
 import { formatDuration, pluralize, replicaColour } from '../format.ts';
 import { MemberLabel } from '../views/seats.tsx';
@@ -27,6 +27,7 @@ const ROWS: Record<string, (member: MemberStatus, overview: NetworkOverview) => 
   Head: ({ height, hash }, { members }) =>
     members.some((other) => other.height === height && (other.hash ?? hash) !== hash) && (hash?.slice(0, 8) ?? null),
   Behind: ({ behindMs: ms }) => ms !== null && ms >= LATE_MS && formatDuration(ms),
+  Lacks: ({ own }) => own !== null && own.gaps.length > 0 && pluralize(countBlocksIn(own.gaps), 'older block'),
   View: ({ view }, overview) => overview.chain.protocol === 'pbft' && view !== overview.view && view,
   'Last seen': ({ heardMsAgo: ms, state }) => ms !== null && state === 'away' && `${formatDuration(ms)} ago`,
   Version: ({ version }, { warnings }) => warnings.some(({ code }) => code === 'versions') && version,
@@ -38,7 +39,7 @@ const ROWS: Record<string, (member: MemberStatus, overview: NetworkOverview) => 
 export function Members({ noQuorum, ...overview }: NetworkOverview & { noQuorum: boolean }) {
   const { members, primary } = overview;
   const consensus = buildConsensusTable(overview);
-  const [leader, title] = consensus === null ? [primary, 'primary'] : [consensus.leader?.name, 'leader'];
+  const [leader, title] = consensus === null ? [primary, 'primary (leader)'] : [consensus.leader?.name, 'leader'];
   return (
     <div class="members">
       {members.map((member, id) => {

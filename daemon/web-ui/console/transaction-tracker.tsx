@@ -2,13 +2,14 @@
 // It polls `v1/explain/DIGEST`, and follows that route's links into older blocks.
 //
 // Nothing here is proved. An answer is shown as one replica's claim, unless `synod console` reports that enough members
-// sign the same stage. "Decided" means only ordered, so the card then links to the explorer, which proves the outcome.
+// sign the same stage. "Decided" means only ordered, so the card then links to the explorer, which proves the rest.
 
 import { useEffect, useState } from 'preact/hooks';
 import type { NetworkOverview } from '../../inspect/reports/feed.ts';
 import type { BundleStage } from '../../inspect/subject.ts';
-import { capitalize, explorerAddress, joinNames, toSentence } from '../format.ts';
+import { capitalize, explorerAddress, joinNames, parseHash, toSentence } from '../format.ts';
 import { Card } from './cards.tsx';
+import { namesIn } from './history.ts';
 import { fetchOrThrow, followExplanation } from './source.ts';
 
 const STAGES = ['pooled', 'proposed', 'prepared', 'committed', 'decided'] as const;
@@ -44,9 +45,13 @@ interface Answer {
   readonly claims?: Answer[];
 }
 
+/** Outlives a visit to the explorer. */
+let lastTyped = '';
+
 export function TransactionTracker({ overview }: { overview: NetworkOverview }) {
-  const [typed, setTyped] = useState('');
-  const digest = typed.trim().toLowerCase();
+  const [typed, setTyped] = useState(lastTyped);
+  lastTyped = typed;
+  const digest = parseHash(typed);
   return (
     <Card title="Follow a transaction">
       <label class="soft small">
@@ -59,10 +64,10 @@ export function TransactionTracker({ overview }: { overview: NetworkOverview }) 
           onInput={(event) => setTyped(event.currentTarget.value)}
         />
       </label>
-      {/^[0-9a-f]{64}$/.test(digest) ? (
+      {digest !== undefined ? (
         <TrackedTransaction key={digest} digest={digest} overview={overview} />
       ) : (
-        digest !== '' && <p role="status">A digest has 64 hexadecimal digits.</p>
+        typed.trim() !== '' && <p role="status">A digest has 64 hexadecimal digits.</p>
       )}
     </Card>
   );
@@ -99,6 +104,9 @@ function TrackedTransaction({ digest, overview }: { digest: string; overview: Ne
     };
   }, [digest]);
 
+  const address = explorerAddress('transaction', digest);
+  const hasApplication = answer?.result !== undefined || overview.members.some(({ own }) => own?.app !== undefined);
+
   return (
     <>
       {answer && <StageList answer={answer} overview={overview} />}
@@ -108,13 +116,19 @@ function TrackedTransaction({ digest, overview }: { digest: string; overview: Ne
             {confirmedBy.length > 0 ? `${joinNames(confirmedBy)} sign this stage. Reported` : 'Not confirmed. Claimed'}{' '}
             by {replica.name}:
           </span>{' '}
-          “{toSentence(words)}”
+          “{toSentence(words, namesIn(overview))}”
         </p>
       ))}
       {answer?.stage === 'decided' && (
         <p>
-          Decided means ordered, and an application may still refuse.{' '}
-          <a href={explorerAddress('transaction', digest)}>Prove the outcome</a>
+          {hasApplication && 'Decided means ordered, and an application may still refuse. '}
+          <a href={address}>Prove the {hasApplication ? 'outcome' : 'order'}</a>
+        </p>
+      )}
+      {answer?.stage === 'unknown' && (
+        <p>
+          A node looks for the hash of a transaction only in its latest blocks{hasApplication && ' and outcomes'}.{' '}
+          <a href={address}>Search the older blocks</a>
         </p>
       )}
       <p role="status" class={failed ? 'alarm' : 'unseen'}>

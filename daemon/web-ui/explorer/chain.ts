@@ -33,7 +33,7 @@ import { transactionTree } from '../../../protocol/chain/transaction-tree.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
 import { epochNeeded, receiptBase, receiptSchema } from '../../../protocol/verify/verify-receipt.ts';
 import { LINKS_MAX } from '../../../protocol/wire/limits.ts';
-import { currentToken, fetchOrThrow } from '../console/source.ts';
+import { currentToken, fetchOrThrow, type RequestFailure } from '../console/source.ts';
 
 export const ANSWER_MS = 8_000;
 
@@ -46,6 +46,13 @@ export class NotProved extends Error {
     this.code = code;
   }
 }
+
+/** The genesis document that the visitor has given is at fault, and not the server. */
+export class WrongGenesis extends Error {}
+
+/** Returns the error for a name that is malformed, or that names nothing in this chain. */
+export const notFoundError = (message: string): RequestFailure =>
+  Object.assign(new Error(message), { code: 'name-not-found' });
 
 function throwIfRefused<Value extends object>(value: Value): Exclude<Value, { readonly refused: unknown }> {
   if ('refused' in value) throw new NotProved(String(value.refused));
@@ -61,14 +68,39 @@ const fetchBytes = async (path: string): Promise<Bytes> =>
   new Uint8Array(await (await fetchOrThrow(path)).arrayBuffer());
 
 export async function fetchJson<Value>(path: string, schema: z.core.$ZodType<Value>): Promise<Value> {
-  const { success, data } = z.safeParse(schema, await (await fetchOrThrow(path)).json());
+  const { success, data } = z.safeParse(schema, await (await fetchOrThrow(path)).json().catch(() => null));
   if (!success) throw new NotProved('answer-malformed');
   return data;
 }
 
+/** Returns the node's claim of its highest and its lowest block. */
+export const fetchExtent = (): Promise<{ head: number; lowest: number }> =>
+  fetchJson('v1/blocks?limit=1', z.object({ head: z.int(), lowest: z.int() }));
+
+/** Returns a document's visible ASCII, which does not depend on the encoding, a byte order mark, or line ends. */
+const essenceOf = (document: Bytes): Bytes => document.filter((byte) => byte > 0x20 && byte < 0x7f);
+
+/** Throws `WrongGenesis` unless the visitor's document is the one that the server claims for its chain. */
+export async function checkOwnGenesis(own: Bytes): Promise<void> {
+  const served = await fetchBytes('v1/genesis');
+  if (equalBytes(own, served)) return;
+  if (equalBytes(essenceOf(own), essenceOf(served)))
+    throw new WrongGenesis(
+      "your file has the text of this chain's genesis document, but other line ends, spaces or another encoding. " +
+        'The chain id is a hash of the exact bytes, so give a copy that no editor has saved',
+    );
+
+  const genesis = parseGenesis(crypto, own, new TextDecoder().decode(own));
+  throw new WrongGenesis(
+    'refused' in genesis
+      ? "your file is not a genesis document. Give the network's genesis.json, or remove the file. The console checks receipts and other proofs"
+      : `your genesis document is of the chain "${genesis.name}" with the id ${toHex(genesis.chainId)}, but this server shows another chain. Check that the file and the address are of the same network`,
+  );
+}
+
 /** The visitor's own facts, which no server may choose. */
 export interface Trusted {
-  readonly document?: Bytes;
+  readonly document?: Bytes | undefined;
   readonly recoveries: readonly string[];
 }
 
@@ -103,6 +135,15 @@ export class ExploredChain {
     const known = decodeEpochsFile(await fetchBytes('v1/epochs'), this.genesis, this.epochs);
     if (!(known instanceof EpochChain)) throw new NotProved(known.refused);
     if (known.missingRecoveries.length > 0) throw new NotProved('recovery-missing'); // REC-49
+  }
+
+  /** True if an epoch names an application, or if the node runs one although no epoch does. */
+  async hasApplication(): Promise<boolean> {
+    if (this.epochs.documents.some(({ app }) => app !== undefined)) return true;
+    return fetchOrThrow('v1/results/1').then(
+      () => true,
+      ({ code }: RequestFailure) => code !== 'app-absent',
+    );
   }
 
   /** Returns the headers below a height, or the newest ones. The highest comes first. */

@@ -9,29 +9,34 @@
 //   a page        Each part is marked as proved, or as the node's claim.
 //   "Not proved"  The server's answer failed a check. No honest server of this chain gives such an answer.
 //   "No answer"   The server failed, or lacks the data. That proves nothing about the server.
+//   "Not found"   The visitor's text names nothing that the node has.
+//   "Check your genesis document"  The visitor's file is not the genesis document of the server's chain.
 //   a question    The page needs a token, or the hash of a recovery.
 // If the visitor changes what is trusted, the explorer forgets the chain that it had verified.
 //
 // Example: for `#explorer/block/7`, the explorer verifies the epoch proofs, then the certificate that covers block 7,
 // then the block's body against its header. If the server has changed one transaction, the page says "Not proved".
 //
-// chain.ts and outcomes.ts fetch and verify, pages.tsx has one function for each kind of page, and parts.tsx has their
-// shared parts.
+// chain.ts and outcomes.ts fetch and verify, and search.ts finds what the visitor has typed. pages.tsx has one function
+// for each kind of page, and parts.tsx has their shared parts.
 
 import { escapeForDisplay } from '../../../crypto/exact-text.ts';
 import './explorer.css';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { ClientError } from '../../../client/errors.ts';
 import { toHex } from '../../../crypto/bytes.ts';
+import { RECEIPT_CHARS_MAX } from '../../../protocol/verify/proof-size.ts';
 import { TokenForm } from '../console/cards.tsx';
 import { FileDrop } from '../console/receipt.tsx';
-import { setToken, TOKEN_CODES } from '../console/source.ts';
-import { toSentence } from '../format.ts';
-import { ExploredChain, NotProved, type Trusted } from './chain.ts';
-import { pages, resolveSearch } from './pages.tsx';
+import { isTokenRefusal, NO_ANSWER, type RequestFailure, setToken } from '../console/source.ts';
+import { parseHash, toSentence } from '../format.ts';
+import { checkOwnGenesis, ExploredChain, NotProved, notFoundError, type Trusted, WrongGenesis } from './chain.ts';
+import { pages } from './pages.tsx';
 import { useLoaded } from './parts.tsx';
+import { resolveSearch } from './search.ts';
 
 /** These outlive a visit to the console. */
-let trusted: Trusted & { readonly file?: File } = { recoveries: [] };
+let trusted: Trusted & { readonly file?: File | undefined } = { recoveries: [] };
 let openedChain: ExploredChain | undefined;
 
 export function Explorer() {
@@ -48,7 +53,7 @@ export function Explorer() {
   };
   const search = async (form: HTMLFormElement) => {
     const text = String(new FormData(form).get('text'));
-    const address = await resolveSearch(text, openedChain).catch(() => resolveSearch(`transaction ${text.trim()}`));
+    const address = await resolveSearch(text, openedChain);
     if (location.hash === address) reload();
     else location.hash = address;
   };
@@ -63,8 +68,8 @@ export function Explorer() {
           }}
         >
           <label class="soft small">
-            Search for a block's height, a transaction's position or SHA-256, a key of the state, "list PREFIX" or
-            "epoch 2"
+            Search for a height, a position, the hash of a block, bundle or transaction, a key of the state, "list
+            PREFIX" or "epoch 2"
             <input name="text" class="digest mono" autocomplete="off" spellcheck={false} required />
           </label>
           <button type="submit" class="solid">
@@ -80,9 +85,10 @@ export function Explorer() {
 async function loadCurrentPage() {
   const [, kind, name = ''] = /^#explorer\/([^/]*)\/?(.*)$/.exec(location.hash) ?? [];
   const page = pages.get(kind || 'blocks');
-  if (page === undefined) throw new Error('the explorer has no such page');
+  if (page === undefined) throw notFoundError('the explorer has no such page');
 
   const own = trusted;
+  if (openedChain === undefined && own.document !== undefined) await checkOwnGenesis(own.document);
   const chain = openedChain ?? (await ExploredChain.open(own));
   // The visitor may have given another genesis document meanwhile.
   if (own === trusted) openedChain = chain;
@@ -96,29 +102,51 @@ function provedRecoveries(): string[] {
   return trusted.recoveries.filter((hash) => !missing.includes(hash));
 }
 
+const NOT_PROVED = 'Not proved';
 const FALSE_ANSWER_CODES = ['value-unproven', 'list-unproven', 'outcome-unproven', 'epoch-fork'];
 
-function failureTitle(wantsToken: boolean, isFalse: boolean): string {
-  if (wantsToken) return 'This node needs a token';
-  return isFalse ? 'Not proved' : 'No answer';
+/** Returns the title and the words for a failure. Only "Not proved" blames the server. */
+function describeFailure(error: RequestFailure): { title: string; words: string } {
+  const { code = '', message } = error;
+  if (isTokenRefusal(error))
+    return { title: 'This node needs a token', words: 'ask its operator for a token with the role "read"' };
+  if (error instanceof WrongGenesis) return { title: 'Check your genesis document', words: message };
+  if (code === 'recovery-unknown')
+    return { title: 'This chain was recovered', words: 'the page needs the hash of each recovery' };
+  if (code === 'rules-unknown')
+    return { title: 'No answer', words: 'the chain has rules that this page does not know. Open a later version' };
+  if (error instanceof NotProved || FALSE_ANSWER_CODES.includes(code) || Object(error).details?.need > 0)
+    return {
+      title: NOT_PROVED,
+      words: `the server's answer fails the check [${code}]. It is false, or of another chain`,
+    };
+
+  if (code === 'app-absent')
+    return {
+      title: 'Not found',
+      words: 'this node runs no application, so it has no keys or outcomes. Search for a height, a position or a hash',
+    };
+  if (error instanceof URIError || error instanceof SyntaxError)
+    return { title: 'Not found', words: 'the address of this page is damaged. Use the search' };
+  if (/-not-found$|^path-invalid$/.test(code)) return { title: 'Not found', words: message };
+  if (code === 'node-unreachable') return { title: 'No answer', words: NO_ANSWER };
+  return { title: 'No answer', words: error instanceof ClientError ? message.replace(`${code}: `, '') : message };
 }
 
 function Visit({ isFirst, updateTrust }: { isFirst: boolean; updateTrust(more: Partial<typeof trusted>): void }) {
   const { value, error } = useLoaded(loadCurrentPage);
-  const code = error?.code ?? '';
-  const wantsToken = TOKEN_CODES.some((each) => code === each || error?.message.includes(`${each}:`));
-  const isFalse =
-    code !== 'recovery-unknown' &&
-    (error instanceof NotProved || FALSE_ANSWER_CODES.includes(code) || Object(error).details?.need > 0);
-  const failure = failureTitle(wantsToken, isFalse);
-  const title = value?.title ?? (error ? failure : 'Checking…');
+  const failure = error && describeFailure(error);
+  const title = (value ?? failure)?.title ?? 'Checking…';
+  const hasLoaded = (value ?? error) !== undefined;
 
   const heading = useRef<HTMLHeadingElement>(null);
-  // The focus moves before the page is painted. Later, it would leave a search that the visitor has begun to type.
   useLayoutEffect(() => {
     document.title = `${title} · synod explorer`;
-    if (!isFirst && (value ?? error)) heading.current?.focus();
   }, [title]);
+  // The focus moves once, before the page is painted. Later, it would leave a search that the visitor has begun to type.
+  useLayoutEffect(() => {
+    if (!isFirst && hasLoaded) heading.current?.focus();
+  }, [hasLoaded]);
 
   const signIn = (token: string) => {
     setToken(token);
@@ -127,32 +155,36 @@ function Visit({ isFirst, updateTrust }: { isFirst: boolean; updateTrust(more: P
 
   return (
     <div class="network">
-      <h1 ref={heading} tabIndex={-1} class={isFalse ? 'alarm' : ''}>
+      <h1 ref={heading} tabIndex={-1} class={title === NOT_PROVED ? 'alarm' : ''}>
         {title}
       </h1>
       {value?.body}
-      {isFalse && <p class="more">The server's answer fails the check [{code}]. It is false, or of another chain.</p>}
-      {error && !isFalse && <p class="more">{toSentence(escapeForDisplay(error.message))}</p>}
-      {wantsToken && <TokenForm onToken={signIn} />}
-      {code === 'recovery-unknown' && (
+      {failure && <p class="more">{toSentence(escapeForDisplay(failure.words))}</p>}
+      {error && isTokenRefusal(error) && <TokenForm refusal={error} onToken={signIn} />}
+      {error?.code === 'recovery-unknown' && (
         <label>
           Operators have recovered this network. Give the hash of the recovery, as they have told it to you:
           <input
             class="digest mono"
-            onInput={({ currentTarget: { value: hash } }) =>
-              /^[0-9a-f]{64}$/.test(hash) && updateTrust({ recoveries: [...provedRecoveries(), hash] })
-            }
+            onInput={({ currentTarget }) => {
+              const hash = parseHash(currentTarget.value);
+              if (hash !== undefined) updateTrust({ recoveries: [...provedRecoveries(), hash] });
+            }}
           />
+          {provedRecoveries().length < trusted.recoveries.length && (
+            <span class="alarm">The server shows no recovery with the hash that you gave. Check that hash.</span>
+          )}
         </label>
       )}
-      {(value ?? error) && <TrustBasis updateTrust={updateTrust} />}
+      {hasLoaded && <TrustBasis updateTrust={updateTrust} />}
     </div>
   );
 }
 
 function TrustBasis({ updateTrust }: { updateTrust(more: Partial<typeof trusted>): void }) {
-  const trustGenesisFile = async (file: File) =>
-    updateTrust({ file, document: new Uint8Array(await file.arrayBuffer()) });
+  // The start of a huge file is enough to show that it is not a genesis document.
+  const trustGenesisFile = async (file: File | undefined) =>
+    updateTrust({ file, document: file && new Uint8Array(await file.slice(0, RECEIPT_CHARS_MAX).arrayBuffer()) });
   return (
     <section class="drops basis" aria-label="What the proofs rest on">
       <p class="soft small">

@@ -16,7 +16,7 @@ import { extractProvenOutcomes } from '../../../client/ledger/proven-outcome.ts'
 import { readSigned } from '../../../client/ledger/user-transaction.ts';
 import { ascii, type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { ANSWER_MS, type ExploredChain, NotProved, type ProvedBlock } from './chain.ts';
+import { ANSWER_MS, type ExploredChain, NotProved, notFoundError, type ProvedBlock } from './chain.ts';
 
 export interface Execution {
   /** The outcomes of the block's hook and timers. */
@@ -34,7 +34,7 @@ function rethrowIfProofFailed(error: Error & { code?: string }): null {
 async function fetchOutcomePage({ node, epochs }: ExploredChain, path: string, number: number, height: number) {
   const question = { path, data: ascii(String(number)), height };
   const found = await fetchVerifiedAnswer(node, question, epochs, AbortSignal.timeout(ANSWER_MS));
-  if ('refused' in found) throw new Error(`the node has no such outcome: ${found.refused}`);
+  if ('refused' in found) throw notFoundError(`the node has no such outcome: ${found.refused}`);
   const page = extractProvenOutcomes(found.state);
   if (path === OWN_PATHS.outcomes && page.first !== number) throw new NotProved('another-outcome');
   return { ...page, file: found.file };
@@ -43,7 +43,7 @@ async function fetchOutcomePage({ node, epochs }: ExploredChain, path: string, n
 /** Returns an outcome, and a file for `synod verify` that begins with it. */
 export async function fetchOutcomeByNumber(chain: ExploredChain, number: number) {
   const { proven, outcomes, file } = await fetchOutcomePage(chain, OWN_PATHS.outcomes, number, 0);
-  if (proven[0] === undefined) throw new Error(`the node shows no outcome ${number}`);
+  if (proven[0] === undefined) throw notFoundError(`the node shows no outcome ${number}`);
   return { found: proven[0], proof: JSON.stringify({ outcomes, ...file }) };
 }
 

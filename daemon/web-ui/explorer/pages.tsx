@@ -23,17 +23,30 @@ import { quorumsOf } from '../../../protocol/base/modes.ts';
 import { asEpoch } from '../../../protocol/base/types.ts';
 import { decodeControl, decodeEpochProof } from '../../../protocol/verify/verify.ts';
 import { describeChange } from '../../inspect/change.ts';
-import { followExplanation } from '../console/source.ts';
-import { capitalize, explorerAddress, joinNames, pluralize, toSentence } from '../format.ts';
-import { type ExploredChain, fetchJson, NotProved, type ProvedBlock } from './chain.ts';
+import { capitalize, joinNames, parseHash, pluralize, toSentence } from '../format.ts';
+import { type ExploredChain, fetchExtent, fetchJson, NotProved, notFoundError, type ProvedBlock } from './chain.ts';
 import { type Execution, fetchFate, fetchOutcomeByNumber, tryFetchExecution } from './outcomes.ts';
-import { BytesView, Claimed, ExplorerLink, Facts, formatDate, Hex, Json, Proved, SaveButton } from './parts.tsx';
+import {
+  BytesView,
+  Claimed,
+  ExplorerLink,
+  Facts,
+  formatDate,
+  Hex,
+  Json,
+  Proved,
+  SaveButton,
+  useLoaded,
+} from './parts.tsx';
+import { evidenceSchema, type HashPlace, hashOf, locateHash, normalizeHex, parseNumber } from './search.ts';
 
 const FOREIGN_POSITION = 'the position is of another chain, or a recovery has dropped its block';
 
 export interface ExplorerPage {
   readonly title: string;
   readonly body: ComponentChildren;
+  /** True if the page changes with the chain, and so is loaded again and again. */
+  readonly isLive?: boolean;
 }
 
 const BLOCKS = 12;
@@ -42,18 +55,6 @@ const PREVIEW_BYTES = 200;
 const resultsSchema = z.object({
   results: z.array(z.union([z.literal('applied'), z.object({ refused: z.string() }), z.null()])),
 });
-const evidenceSchema = z.object({
-  evidence: z.array(z.object({ id: z.string(), culprit: z.object({ name: z.string() }) })),
-});
-const positionSchema = z.object({
-  stage: z.string(),
-  words: z.string(),
-  height: z.int().nullable(),
-  index: z.int().nullish(),
-  location: z.string().optional(),
-});
-
-const hashOf = (bytes: Bytes): string => toHex(native.sha256(bytes));
 
 /** Returns the node's words for each transaction of a block. None if it runs no application, or has dropped them. */
 async function fetchClaimedResults(height: number): Promise<string[]> {
@@ -66,7 +67,7 @@ async function fetchClaimedResults(height: number): Promise<string[]> {
 
 async function blocksPage(chain: ExploredChain, below: string): Promise<ExplorerPage> {
   const { epochs, genesis } = chain;
-  const headers = await chain.fetchVerifiedHeaders(BLOCKS, below === '' ? undefined : Number(below));
+  const headers = await chain.fetchVerifiedHeaders(BLOCKS, below === '' ? undefined : parseNumber(below, 'a height'));
   const { evidence } = await fetchJson('v1/evidence', evidenceSchema);
   const lowest = headers.at(-1)?.height ?? 1;
 
@@ -113,11 +114,28 @@ async function blocksPage(chain: ExploredChain, below: string): Promise<Explorer
       )}
     </>
   );
-  return { title: `The chain "${genesis.name}"`, body };
+  return { title: `The chain "${genesis.name}"`, body, isLive: below === '' };
 }
 
+/** Links to the next block as soon as the node has one. */
+function NextLink({ height }: { height: number }) {
+  const { value } = useLoaded(async () => ({ isLive: (await fetchExtent()).head <= height }));
+  if (value === undefined) return null;
+  if (value.isLive) return <span class="soft">The node has no later block</span>;
+  return (
+    <ExplorerLink page="block" name={height + 1}>
+      Next
+    </ExplorerLink>
+  );
+}
+
+/** The name is a height or a hash. */
 async function blockPage(chain: ExploredChain, name: string): Promise<ExplorerPage> {
-  const found = await chain.fetchVerifiedBlock(Number(name));
+  if (parseHash(name) !== undefined) return hashPage(chain, name);
+  return renderBlock(chain, await chain.fetchVerifiedBlock(parseNumber(name, 'a height')));
+}
+
+async function renderBlock(chain: ExploredChain, found: ProvedBlock): Promise<ExplorerPage> {
   const { header, hash, document, form } = found;
   const nameOf = (id: number) => document.members[id]?.name ?? `member ${id}`;
   const trust = chain.epochs.trustUpTo(header.epoch);
@@ -138,9 +156,7 @@ async function blockPage(chain: ExploredChain, name: string): Promise<ExplorerPa
             ·{' '}
           </>
         )}
-        <ExplorerLink page="block" name={header.height + 1}>
-          Next
-        </ExplorerLink>
+        <NextLink height={header.height} />
       </>
     ),
   };
@@ -233,40 +249,82 @@ function Transactions({ block: { header, transactions }, claims, places }: Trans
   );
 }
 
-/** Returns the place of the transaction with this position, `HEIGHT/INDEX` or hash. The caller must check its block. */
-async function locateTransaction(chain: ExploredChain, name: string) {
-  if (isPosition(name)) {
-    const given = parsePosition(name, chain.epochs);
-    if (typeof given === 'string') throw new Error(FOREIGN_POSITION);
-    if (given.count === 0)
-      throw new Error(`this position is the start of block ${given.height}, and not a transaction`);
-    return { stage: 'decided', height: given.height, index: given.count - 1, words: '', given };
-  }
+/** The name is a position, `HEIGHT/INDEX`, or a hash. */
+async function transactionPage(chain: ExploredChain, name: string): Promise<ExplorerPage> {
+  const [, height, index] = /^\s*(\d+)\/(\d+)\s*$/.exec(name) ?? [];
+  if (index !== undefined)
+    return renderTransaction(chain, await chain.fetchVerifiedBlock(Number(height)), Number(index));
+  if (!isPosition(normalizeHex(name))) return hashPage(chain, name);
 
-  const [height = 0, index = 0] = name.split('/').map(Number);
-  if (name.includes('/')) return { stage: 'decided', height, index, words: '', given: null };
-
-  const address = location.hash;
-  const fetchAnswer = (path: string) => fetchJson(path, positionSchema);
-  return { ...(await followExplanation(name, fetchAnswer, () => location.hash === address)), given: null };
+  const position = parsePosition(normalizeHex(name), chain.epochs);
+  if (typeof position === 'string') throw notFoundError(FOREIGN_POSITION);
+  const found = await chain.fetchVerifiedBlock(position.height);
+  if (!isPositionInBlock(position, found)) throw notFoundError(FOREIGN_POSITION);
+  return position.count === 0 ? renderBlock(chain, found) : renderTransaction(chain, found, position.count - 1);
 }
 
-async function transactionPage(chain: ExploredChain, name: string): Promise<ExplorerPage> {
-  const position = await locateTransaction(chain, name);
-  if (position.stage !== 'decided')
-    return {
-      title: 'Not in a block',
-      body: <Claimed title="Transaction">{toSentence(escapeForDisplay(position.words))}</Claimed>,
-    };
+/** Shows the block, bundle or transaction with a hash. The name is HASH, or HASH/HEIGHT to search below that height. */
+async function hashPage(chain: ExploredChain, name: string): Promise<ExplorerPage> {
+  const [text = '', below] = name.split('/');
+  const hash = parseHash(text);
+  if (hash === undefined)
+    throw notFoundError(`"${name}" is not a position, HEIGHT/INDEX, or a hash of 64 hexadecimal digits`);
 
-  const found = await chain.fetchVerifiedBlock(position.height ?? 0);
-  if (position.given !== null && !isPositionInBlock(position.given, found)) throw new Error(FOREIGN_POSITION);
-  const at = position.index ?? 0;
+  const place = await locateHash(hash, below === undefined ? undefined : parseNumber(below, 'a height'));
+  if (place.is === 'not-found') return renderMiss(chain, hash, place);
+  if (place.is === 'undecided') {
+    const body = <Claimed title="Transaction">{toSentence(escapeForDisplay(place.words))}</Claimed>;
+    return { title: 'Not decided', body, isLive: place.isWaiting };
+  }
+
+  const found = await chain.fetchVerifiedBlock(place.height);
+  if (place.is === 'block') {
+    if (toHex(found.hash) !== hash) throw new NotProved('another-block');
+    return renderBlock(chain, found);
+  }
+
+  const claimed = found.transactions[place.index];
+  if (claimed === undefined || (hashOf(claimed.bytes) !== hash && toHex(claimed.bundle.digest) !== hash))
+    throw new NotProved('another-transaction');
+  return renderTransaction(chain, found, place.index);
+}
+
+/** Says which blocks one round of a search has read in vain, and which blocks remain. */
+async function renderMiss(chain: ExploredChain, hash: string, miss: Extract<HashPlace, { is: 'not-found' }>) {
+  const { from, to, lacking, lowest } = miss;
+  const body = (
+    <Claimed title="Search">
+      <p class="mono">{hash}</p>
+      <p>
+        {from > to
+          ? 'The node has no block to search.'
+          : `No block, bundle or transaction has this hash in the blocks ${from} to ${to}.`}
+        {lacking > 0 && ` But the node lacks ${lacking} of these blocks, so ask another node too.`}
+        {from <= lowest && lowest > 1 && ` The node keeps no block below ${lowest}. Ask a node with more history.`}
+      </p>
+      {from > lowest && (
+        <p>
+          <ExplorerLink page="transaction" name={`${hash}/${from}`}>
+            Search on, below block {from}
+          </ExplorerLink>
+        </p>
+      )}
+      {(await chain.hasApplication()) && (
+        <p>
+          <ExplorerLink page="key" name={hash}>
+            Look it up as a key of the state
+          </ExplorerLink>
+        </p>
+      )}
+    </Claimed>
+  );
+  return { title: from > to ? 'Not found' : `Not found in the blocks ${from} to ${to}`, body };
+}
+
+async function renderTransaction(chain: ExploredChain, found: ProvedBlock, at: number): Promise<ExplorerPage> {
   const { header, transactions } = found;
-  if (transactions[at] === undefined) throw new Error(`block ${header.height} has no transaction ${at}`);
+  if (transactions[at] === undefined) throw notFoundError(`block ${header.height} has no transaction ${at}`);
   const { bytes, bundle } = transactions[at];
-  const isHash = position.given === null && !name.includes('/');
-  if (isHash && name !== hashOf(bytes) && name !== toHex(bundle.digest)) throw new NotProved('another-transaction');
 
   const signed = readSigned(bytes, chain.genesis.chainId);
   const facts = {
@@ -281,6 +339,7 @@ async function transactionPage(chain: ExploredChain, name: string): Promise<Expl
       </>
     ),
     'SHA-256': <span class="mono">{hashOf(bytes)}</span>,
+    Bundle: <Hex of={bundle.digest} />,
     'Submitted by': <Hex of={bundle.client} />,
     'Signed by': 'signer' in signed && <span class="mono">{signed.signer}</span>,
     Id: 'signer' in signed && escapeForDisplay(signed.id),
@@ -289,9 +348,11 @@ async function transactionPage(chain: ExploredChain, name: string): Promise<Expl
     [pluralize(bytes.length, 'byte')]: <BytesView of={bytes} />,
   };
 
+  // A proved outcome leads, because the application may have refused the transaction. A mere claim comes last.
+  const fate = (await chain.hasApplication()) ? await renderFate(chain, found, at) : null;
   const body = (
     <>
-      {await renderFate(chain, found, at)}
+      {fate?.type !== Claimed && fate}
       <Proved title="Order" trust={chain.epochs.trustUpTo(header.epoch)}>
         <Facts of={facts} />
         <SaveButton
@@ -300,6 +361,7 @@ async function transactionPage(chain: ExploredChain, name: string): Promise<Expl
           makeFile={() => chain.buildReceipt(found, at)}
         />
       </Proved>
+      {fate?.type === Claimed && fate}
     </>
   );
   return { title: `Transaction ${hashOf(bytes).slice(0, 8)}`, body };
@@ -398,7 +460,8 @@ function Outcome({ of, children }: { of: ProvenOutcome; children: ComponentChild
 
 /** The name is a number in the log of outcomes. The outcome may be that of a transaction, a timer or the hook. */
 async function outcomePage(chain: ExploredChain, name: string): Promise<ExplorerPage> {
-  const { found, proof } = await fetchOutcomeByNumber(chain, Number(name));
+  if (parseHash(name) !== undefined) return hashPage(chain, name);
+  const { found, proof } = await fetchOutcomeByNumber(chain, parseNumber(name, 'the number of an outcome'));
   const body = (
     <Outcome of={found}>
       <SaveButton name={`${found.number}.outcomes`} label="Save the proof" makeFile={() => proof} />
@@ -483,8 +546,8 @@ async function keyPage({ ledger }: ExploredChain, name: string): Promise<Explore
 }
 
 async function epochPage({ epochs, genesis }: ExploredChain, name: string): Promise<ExplorerPage> {
-  const document = epochs.at(asEpoch(Number(name)));
-  if (document === undefined) throw new Error(`the node proves no epoch above ${epochs.last.epoch}`);
+  const document = epochs.at(asEpoch(parseNumber(name, 'an epoch')));
+  if (document === undefined) throw notFoundError(`the node proves no epoch above ${epochs.last.epoch}`);
 
   const { epoch, members, start, app, parameters, protocol } = document;
   const proof = epoch > 0 && decodeEpochProof(native.sha256, epochs.proofs[epoch - 1]!);
@@ -535,7 +598,7 @@ async function epochPage({ epochs, genesis }: ExploredChain, name: string): Prom
 }
 
 async function evidencePage(chain: ExploredChain, id: string): Promise<ExplorerPage> {
-  const { file, pieces } = await chain.fetchVerifiedEvidence(id);
+  const { file, pieces } = await chain.fetchVerifiedEvidence(normalizeHex(id));
   const body = (
     <Proved title="Evidence" trust={chain.epochs.trustUpTo(chain.epochs.last.epoch)}>
       {pieces.length === 0 && <p>The signatures in this file accuse nobody.</p>}
@@ -571,28 +634,3 @@ export const pages = new Map(
     'list-after': listPage(true),
   }),
 );
-
-/**
- * Returns the address of the page that a search means.
- * A hash may also be a key, so the node's claim decides between those.
- */
-export async function resolveSearch(text: string, chain?: ExploredChain): Promise<string> {
-  const [, page, name] = /^(block|transaction|outcome|key|list|epoch|evidence) (.*)$/s.exec(text) ?? [];
-  if (page !== undefined) return explorerAddress(page, name!);
-
-  const term = text.trim().toLowerCase();
-  if (isPosition(term)) return explorerAddress('transaction', term);
-  if (/^\d{1,15}(\/\d+)?$/.test(term)) return explorerAddress(term.includes('/') ? 'transaction' : 'block', term);
-
-  const position = /^[0-9a-f]{64}$/.test(term) ? await fetchJson(`v1/explain/${term}`, positionSchema) : null;
-  if (position !== null && position.stage !== 'unknown') return explorerAddress('transaction', term);
-
-  // The search of the older blocks may take long, so a key that has a value comes first.
-  if (position?.location !== undefined) {
-    const state = await chain?.ledger.value(text).catch(() => undefined);
-    if (state?.value === undefined) return explorerAddress('transaction', term);
-  }
-
-  const { evidence = [] } = /^[0-9a-f]{32}$/.test(term) ? await fetchJson('v1/evidence', evidenceSchema) : {};
-  return evidence.some(({ id }) => id === term) ? explorerAddress('evidence', term) : explorerAddress('key', text);
-}

@@ -9,6 +9,7 @@ import { useEffect, useState } from 'preact/hooks';
 import { type Bytes, toHex } from '../../../crypto/bytes.ts';
 import { decodeUtf8, escapeForDisplay, jsonForDisplay } from '../../../crypto/exact-text.ts';
 import type { Trust } from '../../../protocol/base/modes.ts';
+import type { RequestFailure } from '../console/source.ts';
 import { explorerAddress } from '../format.ts';
 
 /** A user may sign an expiry that is beyond the range of `Date`. */
@@ -144,16 +145,30 @@ export function BytesView({ of }: { of: Bytes }) {
   );
 }
 
-/** Runs `load` once. Give the component a new key to load again. */
-export function useLoaded<Value>(load: () => Promise<Value>): { value?: Value; error?: Error & { code?: string } } {
-  const [result, setResult] = useState({});
-  useEffect(
-    () =>
-      void load().then(
-        (value) => setResult({ value }),
-        (error) => setResult({ error }),
-      ),
-    [],
-  );
+const REFRESH_MS = 2_000;
+
+/** Runs `load`, and runs it again while the last value is live, also after a failure. A new key starts afresh. */
+export function useLoaded<Value extends { readonly isLive?: boolean }>(load: () => Promise<Value>) {
+  const [result, setResult] = useState<{ value?: Value; error?: RequestFailure }>({});
+  useEffect(() => {
+    let isMounted = true;
+    let isLive = false;
+    const refresh = async () => {
+      if (!isMounted) return;
+      try {
+        const value = await load();
+        isLive = value.isLive === true;
+        setResult({ value });
+      } catch (error) {
+        setResult({ error: error as RequestFailure });
+      }
+      if (isLive) setTimeout(refresh, REFRESH_MS);
+    };
+
+    void refresh();
+    return () => {
+      isMounted = false;
+    };
+  }, []);
   return result;
 }

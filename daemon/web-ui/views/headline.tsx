@@ -8,15 +8,16 @@ import { useMemo } from 'preact/hooks';
 import { toSentence } from '../format.ts';
 import type { HealthStatus } from '../model.ts';
 
-export function Headline({ tone, words, action }: HealthStatus) {
+/** `names` keep their case at the start of a sentence. */
+export function Headline({ tone, words, action, names }: HealthStatus & { readonly names?: readonly string[] }) {
   const [first = '', ...rest] = words.split('; ');
   // A screen reader hears a new cause, but not each new height or age.
-  const spoken = useMemo(() => toSentence(first), [tone, first.replace(/\d[\d.,]*( m?s\b)?/g, '')]);
+  const spoken = useMemo(() => toSentence(first, names), [tone, first.replace(/\d[\d.,]*( m?s\b)?/g, '')]);
   return (
     <div class={`headline ${tone}`}>
-      <h1>{toSentence(first)}</h1>
-      {rest.length > 0 && <p class="more">{toSentence(rest.join('; '))}</p>}
-      {action !== null && <p class="do">{toSentence(action)}</p>}
+      <h1>{toSentence(first, names)}</h1>
+      {rest.length > 0 && <p class="more">{toSentence(rest.join('; '), names)}</p>}
+      {action !== null && <p class="do">{toSentence(action, names)}</p>}
       <p class="unseen" role="status">
         {spoken}
       </p>

@@ -4,12 +4,13 @@
 // Filled seats come first, so the seats are not in the order of ids. Filled seats beyond the line are the members that
 // may still fail, and an empty seat before the line means that there is no quorum.
 
-import { replicaColour } from '../format.ts';
+import { replicaColour, symbolsOf } from '../format.ts';
 import type { SeatView } from '../model.ts';
 
 /** `words` replaces the caption, for protocols whose margin is not a simple count. */
 export function Seats({ seats, quorum, words }: { seats: readonly SeatView[]; quorum: number; words?: string }) {
   const voting = seats.filter(({ counts }) => counts);
+  const symbols = symbolsOf(seats.map(({ name }) => name));
   const spare = voting.length - quorum;
   const margin = spare < 0 ? `${-spare} too few` : `${spare || 'no'} more may fail`;
 
@@ -23,7 +24,7 @@ export function Seats({ seats, quorum, words }: { seats: readonly SeatView[]; qu
             style={{ '--c': replicaColour(id) }}
             title={name}
           >
-            <span aria-hidden="true">{/\d{1,2}$/.exec(name)?.[0] ?? name.charAt(0).toUpperCase()}</span>
+            <span aria-hidden="true">{symbols[seats.findIndex((seat) => seat.id === id)]}</span>
             <span class="unseen">{`${name} ${counts ? 'votes' : 'does not vote'}`}</span>
           </li>
         ))}

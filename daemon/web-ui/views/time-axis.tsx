@@ -92,7 +92,7 @@ export function TimeAxis({ timeline, names, vocabulary, from, to, now = to, curs
         <text y={146}>Time to</text>
         <text y={162}>commit</text>
         <ViewBands views={views} names={names} vocabulary={vocabulary} timeToX={timeToX} />
-        <Notes notes={timeline.notes.filter(isVisible)} width={width} timeToX={timeToX} />
+        <Notes notes={timeline.notes.filter(isVisible)} names={names} width={width} timeToX={timeToX} />
         <path class="rule" d={`M${LEFT} 92.5h${inner}`} />
         {[...bars].map(([colour, path]) => (
           <path key={colour} class="bars" stroke={colour} d={[...path].join('')} />
@@ -122,7 +122,12 @@ export function TimeAxis({ timeline, names, vocabulary, from, to, now = to, curs
 type Scale = (at: number) => number;
 
 /** Each note has a flag, and also its words if they fit. */
-function Notes({ notes, width, timeToX }: { notes: Timeline['notes']; width: number; timeToX: Scale }) {
+function Notes({
+  notes,
+  names,
+  width,
+  timeToX,
+}: Pick<Props, 'names'> & { notes: Timeline['notes']; width: number; timeToX: Scale }) {
   let free = 0;
   return notes.map(({ at, words }) => {
     const text = words.slice(0, width / LETTER);
@@ -136,7 +141,7 @@ function Notes({ notes, width, timeToX }: { notes: Timeline['notes']; width: num
         <path class="flag" d={`M${timeToX(at)} 15v7`} />
         {fits && (
           <text class="warn" x={left} y={11}>
-            {capitalize(text)}
+            {capitalize(text, names)}
           </text>
         )}
       </g>

@@ -333,7 +333,7 @@ t.test('outcomes', async (t) => {
     await page
       .getByLabel('Your genesis')
       .setInputFiles({ name: 'genesis.json', mimeType: 'text/plain', buffer: other });
-    await page.getByText('epochs-file-other-chain').waitFor();
+    await page.getByText('this server shows another chain').waitFor();
 
     const own = new Program(['console', '--network', 'net'], { cwd: net.dir });
     t.teardown(() => own.end());

@@ -171,5 +171,17 @@ t.test('the console of a network', async (t) => {
   const lines = `[...document.querySelectorAll('.distances b')].map((each) => each.getClientRects().length)`;
   t.strictSame(await page.evaluate(lines), [1, 1, 1, 1], 'a phone breaks no cell');
   await inspect('split');
+
+  step(t, 'names keep their case and get different symbols, and no backtick is shown');
+  const banks = ['bank-east', 'bank-west', 'carol', 'dave'];
+  const renamed: NetworkOverview = {
+    ...update.overview,
+    members: update.overview.members.map((seat, id) => ({ ...seat, name: banks[id]!, state: 'voting' })),
+    warnings: banks.map((name) => ({ code: 'disk', who: [name], words: `${name} needs \`synod doctor\`` })),
+  };
+  const renamedBody = `data: ${JSON.stringify({ ...update, overview: renamed })}\n\n`;
+  await page.route('**/v1/events', (route) => route.fulfill({ contentType: 'text/event-stream', body: renamedBody }));
+  await shows('Early warnings', /bank-east needs "synod doctor".*carol needs/);
+  t.strictSame(await page.locator('.seats [aria-hidden]').allTextContents(), ['BE', 'BW', 'C', 'D']);
   t.same(faults, [], 'no error, and no violation of the content security policy');
 });
