@@ -12,6 +12,7 @@ import { type Exchange, isProblem, jsonReply, publicRoute, type Reply } from '..
 import { parameters, parseInteger } from '../../daemon/http/parameters.ts';
 import { httpProblem, type Problem } from '../../daemon/http/problem.ts';
 import { epochsReply, genesisReply } from '../../daemon/http/routes.ts';
+import { BROWSING_HEADER } from '../../daemon/inspect/browsing.ts';
 import type { NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import { incidentListSchema, mergeIncidentLists } from '../../daemon/inspect/reports/incidents.ts';
 import { summarizePendingChange } from '../../daemon/inspect/reports/network-overview.ts';
@@ -117,7 +118,7 @@ async function relayToAnyNode(path: string, { endpoints, epochs }: Network) {
   // The explorer asks for other proofs with its last epoch, so only an evidence file carries the whole history.
   const bytesMax = path.startsWith('/v1/evidence/') ? evidenceBytesMax(epochs) : undefined;
   for (const { http } of endpoints) {
-    const answer = http === null ? null : await fetchRaw(http + path, RELAY_MS, bytesMax);
+    const answer = http === null ? null : await fetchRaw(http + path, RELAY_MS, bytesMax, { [BROWSING_HEADER]: '1' });
     if (answer !== null && answer.status !== 401) last = { ...answer, contentType: 'application/octet-stream' };
     if (answer?.status === 200) break;
   }

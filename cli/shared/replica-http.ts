@@ -338,10 +338,10 @@ export function describeHttpProblem(code: string): string {
 }
 
 /** Returns null if the answer is missing, or has more than `bytesMax` bytes. */
-export async function fetchRaw(url: string, timeoutMs: number, bytesMax = RAW_BYTES_MAX) {
+export async function fetchRaw(url: string, timeoutMs: number, bytesMax = RAW_BYTES_MAX, headers = {}) {
   const token = findToken(url);
   try {
-    const { status, body } = await fetchWithToken(url, token, { signal: deadlineOf(timeoutMs) }, bytesMax);
+    const { status, body } = await fetchWithToken(url, token, { signal: deadlineOf(timeoutMs), headers }, bytesMax);
     return body && { status, body };
   } catch {
     return null; // unreachable
