@@ -114,7 +114,7 @@ function Problems({ problems }: { problems: readonly FileProblem[] }) {
           <b>
             {file} {steps === 0 ? 'is left out.' : `is shown only up to step ${steps}.`}
           </b>{' '}
-          {toSentence(words)} {remedy} <span class="mono">[{code}]</span>
+          {toSentence(words)} {remedy && toSentence(remedy)} <span class="mono">[{code}]</span>
         </p>
       ))}
     </div>

@@ -46,7 +46,7 @@ export function Viewer({ tracks }: { tracks: readonly Track[] }) {
   return (
     <>
       <div class="incident-health">
-        <Headline {...healthStatus} />
+        <Headline {...healthStatus} names={names} />
         <Seats seats={seats} quorum={frame.explanation.quorum} />
       </div>
       <Controls navigation={navigation} moment={moment} share={share} vocabulary={vocabulary} />
@@ -217,7 +217,12 @@ function Replicas({
                     <td>{`${own.explanation.consensus?.term ?? own.explanation.consensus?.promised ?? own.explanation.view}`}</td>
                     <td>{`${own.explanation.height}`}</td>
                     <td>{`${own.explanation.mempool.bundles}`}</td>
-                    <td>{toSentence(own.why)}</td>
+                    <td>
+                      {toSentence(
+                        own.why,
+                        seats.map(({ name }) => name),
+                      )}
+                    </td>
                   </>
                 )}
               </tr>
@@ -229,7 +234,7 @@ function Replicas({
   );
 }
 
-function Troubles({ troubleSpans, at, jump }: Navigation) {
+function Troubles({ troubleSpans, at, jump, names }: Navigation) {
   return (
     <section class="sheet" aria-label="Troubles">
       <h2>Troubles</h2>
@@ -249,7 +254,7 @@ function Troubles({ troubleSpans, at, jump }: Navigation) {
               from {clockOf(troubleSpan.at)} at {joinNames([...troubleSpan.members].sort())}
             </span>
             <br />
-            {troubleSpan.settled.words}
+            {toSentence(troubleSpan.settled.words, names)}
           </button>
         ))}
       </div>
