@@ -20,7 +20,8 @@ import { addEpochProofsInOrder, withAcceptedRecoveries } from '../../client/gene
 import { tryParseJsonAs } from '../../client/json.ts';
 import { throwIfEpochsRefused } from '../../client/ledger/certified-state.ts';
 import { renewProof } from '../../client/proofs/renew-proof.ts';
-import { joinSharedProof, parseSavedAnswer, verifyProofOrAnswer } from '../../client/proofs/saved-answer.ts';
+import { parseSavedAnswer, verifyProofOrAnswer } from '../../client/proofs/saved-answer.ts';
+import { joinSharedProof } from '../../client/proofs/shared-proof.ts';
 import { type ProvenFacts, peekFirstBytes } from '../../client/proofs/verify-proof.ts';
 import { readAllUpTo } from '../../client/read-whole.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
@@ -162,7 +163,7 @@ async function verifyOneFile(file: string, trusted: TrustedFiles, options: Optio
 
   const { fields, lines } = await withProof(file, (content) => {
     // A mistake in the file shows before the command asks for a passphrase or goes online.
-    const proof = extracted === undefined ? content : extractProof(requireJsonProof(content));
+    const proof = extracted === undefined ? content : extractProof(file, requireJsonProof(content));
     if (options.renew) requireRenewable(file, proof);
     return withBasis(trusted, options, (basis) => verifyAndSave(file, proof, basis, { transaction, extracted }));
   });
@@ -294,9 +295,13 @@ function requireRenewable(file: string, proof: ProofContent): string {
 }
 
 /** Returns the proof in a node's answer, without the claims that nothing proves. Returns any other text unchanged. */
-function extractProof(answer: string): string {
+function extractProof(file: string, answer: string): string {
   const shared = tryParseJsonAs(z.object({ sharedProof: sharedProofSchema }), answer);
-  if (shared !== null) return jsonForDisplay(parseJsonText(joinSharedProof(shared.sharedProof), 'the shared proof'));
+  try {
+    if (shared !== null) return jsonForDisplay(parseJsonText(joinSharedProof(shared.sharedProof), 'the shared proof'));
+  } catch (error) {
+    throwNotProved(file, answer, error);
+  }
 
   const named = z.looseObject({ kind: z.string() });
   const proof = tryParseJsonAs(z.object({ proof: named }), answer)?.proof ?? tryParseJsonAs(named, answer);

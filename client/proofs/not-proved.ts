@@ -90,6 +90,12 @@ const EXPLANATIONS: readonly (readonly [reasons: RegExp, problem: string, remedy
 export const quoteField = (path: readonly PropertyKey[]): string =>
   `the field ${jsonForDisplay(path.join('.').slice(0, FIELD_CHARS_MAX))}`;
 
+/** Throws the error, or a refusal if it is a stack overflow, which deeply nested JSON causes. */
+export function rethrowOverflowAsMalformed(error: unknown): never {
+  const isOverflow = error instanceof Error && /^Maximum call stack|^too much recursion/.test(error.message);
+  throw isOverflow ? invalidProofError('proof-malformed', 'it is nested too deeply') : error;
+}
+
 /**
  * Returns the error `proof-invalid`.
  * @param reason a stable code

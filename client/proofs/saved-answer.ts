@@ -19,8 +19,8 @@ import { isProofTooLarge } from '../../protocol/verify/proof-size.ts';
 import { freshAnswerSchema, sharedProofSchema } from '../app-forms.ts';
 import { hex32Schema, hexToBytes, tryParseJsonAs } from '../json.ts';
 import { type BlockLabel, formatPosition } from '../position.ts';
-import { invalidProofError, quoteField } from './not-proved.ts';
-import { splitSharedProof } from './shared-proof.ts';
+import { invalidProofError, quoteField, rethrowOverflowAsMalformed } from './not-proved.ts';
+import { joinSharedProof } from './shared-proof.ts';
 import { isSavedAnswer, type ProvenFacts, submissionSchema, verifyProof } from './verify-proof.ts';
 
 type AnswerFields = Readonly<Record<string, unknown>>;
@@ -86,24 +86,17 @@ export async function verifyProofOrAnswer(
   return { ...facts, uncheckedFields, text: [facts.text, ...describeUnchecked(uncheckedFields)].join('\n') };
 }
 
-/** Returns the text of the `submission` that has all files of a shared proof. */
-export function joinSharedProof(sharedProof: unknown): string {
-  const { receipts, outcomes } = splitSharedProof(sharedProof);
-  return `{"kind":"submission","receipts":[${receipts}],"outcomes":[${outcomes}]}`;
-}
-
 /** Returns the text of an answer's proof, and the fields that this text does not cover. */
 function splitAnswer(answer: AnswerFields, { sharedProof }: AnswerClaims): { proof: string; beside: AnswerFields } {
-  // The files are cut from the shared proof, which may have more than they use.
-  if (sharedProof !== undefined) return { proof: joinSharedProof(sharedProof), beside: answer };
-
   const { proof, ...besideProof } = answer;
   const { fresh, ...certified } = answer;
   const isWrapper = Object(proof).kind !== undefined;
   try {
+    // The files are cut from the shared proof, which may have more than they use.
+    if (sharedProof !== undefined) return { proof: joinSharedProof(sharedProof), beside: answer };
     return { proof: JSON.stringify(isWrapper ? proof : certified), beside: isWrapper ? besideProof : { fresh } };
-  } catch {
-    throw invalidProofError('proof-malformed', 'it is nested too deeply');
+  } catch (error) {
+    return rethrowOverflowAsMalformed(error);
   }
 }
 
@@ -175,6 +168,8 @@ function deriveFromOutcomes(
 
   const signedHash = files.find((file) => file.height === height)?.blockHash;
   const transactionCount = outcomes.filter((each) => each.transaction).length + (claims.unproven?.length ?? 0);
+  // A repeated outcome, or one of an earlier block, shows no further transaction in this block.
+  const executed = new Set(outcomes.flatMap((each) => (each.height === height && each.transaction) || []));
 
   // The positions are claims too, but they must agree with the other fields.
   const [, epoch = 0, , lastCount = transactionCount, hash = ''] = (
@@ -190,7 +185,7 @@ function deriveFromOutcomes(
       height,
       time,
       ...(signedHash && { blockHash: signedHash }),
-      ...(!claims.unproven && { transactionCount }),
+      ...(executed.size === transactionCount && { transactionCount }),
     },
     claimed: { ...block, ...positions, firstInBundle },
   };

@@ -47,7 +47,7 @@ import {
   verifyReceiptProof,
   withTrustAssumptions,
 } from './log-kinds.ts';
-import { invalidProofError, quoteField } from './not-proved.ts';
+import { invalidProofError, quoteField, rethrowOverflowAsMalformed } from './not-proved.ts';
 import { blockSchema } from './served-block.ts';
 
 /** What a proof shows. Look at `kind` first: the other fields depend on it. `text` says the same in sentences. */
@@ -122,7 +122,8 @@ export async function verifyProof(
   const { text, fields } = await verifyByKind(Symbol.asyncIterator in bytes ? bytes : [bytes], verifier).catch(
     (error) => {
       const isOfAnswer = error instanceof ClientError && error.code !== 'proof-invalid' && error.code !== 'evm-missing';
-      throw isOfAnswer ? invalidProofError(error.code, String(error.details.because ?? '')) : error;
+      if (isOfAnswer) throw invalidProofError(error.code, String(error.details.because ?? ''));
+      return rethrowOverflowAsMalformed(error);
     },
   );
 

@@ -93,6 +93,28 @@ t.test('[PRF-1] no further field hides in an answer', async (t) => {
     t.match(await verdictOn(file), expected);
 });
 
+t.test('[PRF-1] a repeated outcome proves no count, and no file exhausts the stack or the memory', async (t) => {
+  const { proof } = answerOf({ outcomes, withReceipts: false });
+  const withOutcomes = (...files: object[]) => ({ transactionCount: 2, proof: { ...proof, outcomes: files } });
+  const [first] = proof.outcomes;
+  t.equal(await verdictOn(withOutcomes(first, first)), 'passes without transactionCount');
+
+  const nested = '['.repeat(20_000) + ']'.repeat(20_000);
+  const deep = { ...first, outcomes: ['NESTED'] };
+  for (const file of [deep, withOutcomes(deep)])
+    t.match(await verdictOn(JSON.stringify(file).replace('"NESTED"', nested)), /^proof-malformed.*nested too deeply/);
+
+  const { sharedProof } = answerOf({ isShared: true });
+  sharedProof.receiptBase.epochs = ['00'.repeat(500_000)];
+  sharedProof.receipts = Array(5_000).fill(sharedProof.receipts[0]);
+  t.match(await verdictOn({ sharedProof }), /^proof-malformed.*too much for one file/);
+});
+
+t.test("[PRF-1] the value of any other application's state is refused, with the way to its proof", async (t) => {
+  const value = await history.answer('state', ascii('none'));
+  t.match(await verdictOn({ ...value, kind: 'state' }), /^claim-unchecked.*own verifier.*--extract/);
+});
+
 t.test('[PRF-1] `fresh` is unchecked, and belongs only to a certified answer', async (t) => {
   const fresh = { root: '0'.repeat(64), index: 0, size: 1, siblings: [], confirmations: [] };
   t.equal(await verdictOn({ ...page.proofFileAt(0, []), fresh }), 'passes without fresh');
@@ -117,7 +139,10 @@ t.test('[PRF-1] a receipt does not show where its bundle begins among several', 
 t.test("[PRF-1] a retry's outcome does not show the retry's block, but its receipt does", async (t) => {
   history.decide(...payments);
   const retry = bundleAt(-1, 0);
-  t.match(await verdictOn(answerOf({ outcomes, withReceipts: false }, retry)), /^claim-unchecked.*"height".*retry/);
+  t.match(
+    await verdictOn(answerOf({ outcomes, withReceipts: false }, retry)),
+    /^claim-unchecked.*"height".*retry.*--extract/,
+  );
   t.equal(await verdictOn(answerOf({ outcomes }, retry)), 'passes without bundle');
 });
 
