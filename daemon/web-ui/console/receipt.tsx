@@ -85,7 +85,7 @@ async function runCheck({ proof, genesis }: ProofCheck): Promise<VerifierResult 
 }
 
 /** Returns the handlers with which an element takes a dropped file. The innermost such element gets the file. */
-function fileDropHandlers(onFile: (file: File) => void) {
+export function fileDropHandlers(onFile: (file: File) => void) {
   return {
     onDragOver(event: DragEvent) {
       if (event.dataTransfer?.types.includes('Files')) event.preventDefault();

@@ -27,7 +27,7 @@ import { ClientError } from '../../../client/errors.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { RECEIPT_CHARS_MAX } from '../../../protocol/verify/proof-size.ts';
 import { TokenForm } from '../console/cards.tsx';
-import { FileDrop } from '../console/receipt.tsx';
+import { FileDrop, fileDropHandlers } from '../console/receipt.tsx';
 import { isTokenRefusal, NO_ANSWER, type RequestFailure, setToken } from '../console/source.ts';
 import { parseHash, toSentence } from '../format.ts';
 import { checkOwnGenesis, ExploredChain, NotProved, notFoundError, type Trusted, WrongGenesis } from './chain.ts';
@@ -186,7 +186,7 @@ function TrustBasis({ updateTrust }: { updateTrust(more: Partial<typeof trusted>
   const trustGenesisFile = async (file: File | undefined) =>
     updateTrust({ file, document: file && new Uint8Array(await file.slice(0, RECEIPT_CHARS_MAX).arrayBuffer()) });
   return (
-    <section class="drops basis" aria-label="What the proofs rest on">
+    <section class="drops basis" aria-label="What the proofs rest on" {...fileDropHandlers(trustGenesisFile)}>
       <p class="soft small">
         Every proof starts from {trusted.file ? 'your genesis document' : "the genesis document of this page's server"}
         {openedChain && (

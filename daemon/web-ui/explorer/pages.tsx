@@ -278,15 +278,12 @@ async function hashPage(chain: ExploredChain, name: string): Promise<ExplorerPag
   }
 
   const found = await chain.fetchVerifiedBlock(place.height);
-  if (place.is === 'block') {
-    if (toHex(found.hash) !== hash) throw new NotProved('another-block');
-    return renderBlock(chain, found);
-  }
+  if (toHex(found.hash) === hash) return renderBlock(chain, found);
 
-  const claimed = found.transactions[place.index];
-  if (claimed === undefined || (hashOf(claimed.bytes) !== hash && toHex(claimed.bundle.digest) !== hash))
-    throw new NotProved('another-transaction');
-  return renderTransaction(chain, found, place.index);
+  // A bundle's digest leads to its first transaction.
+  const at = found.transactions.findIndex(({ bytes, bundle }) => [hashOf(bytes), toHex(bundle.digest)].includes(hash));
+  if (at < 0) throw new NotProved('another-transaction');
+  return renderTransaction(chain, found, at);
 }
 
 /** Says which blocks one round of a search has read in vain, and which blocks remain. */

@@ -28,7 +28,6 @@ const progressSchema = z.object({
   stage: z.string(),
   words: z.string(),
   height: z.int().nullable(),
-  index: z.int().nullish(),
   location: z.string().optional(),
 });
 const contentSchema = z.object({
@@ -73,9 +72,8 @@ export async function resolveSearch(text: string, chain?: ExploredChain): Promis
 }
 
 export type HashPlace =
-  | { readonly is: 'block'; readonly height: number }
-  /** For a bundle, this is its first transaction. */
-  | { readonly is: 'transaction'; readonly height: number; readonly index: number }
+  /** The block at this height has the hash, or holds a bundle or transaction with it. */
+  | { readonly is: 'decided'; readonly height: number }
   | { readonly is: 'undecided'; readonly words: string; readonly isWaiting: boolean }
   /** The round has covered the heights `from` to `to`, but the node lacks `lacking` of those blocks. */
   | {
@@ -93,8 +91,8 @@ export async function locateHash(hash: string, below?: number): Promise<HashPlac
 
   if (below === undefined) {
     const fetchProgress = (path: string) => fetchJson(path, progressSchema);
-    const { stage, height, index, words } = await followExplanation(hash, fetchProgress, isWanted);
-    if (stage === 'decided') return { is: 'transaction', height: height ?? 0, index: index ?? 0 };
+    const { stage, height, words } = await followExplanation(hash, fetchProgress, isWanted);
+    if (stage === 'decided') return { is: 'decided', height: height ?? 0 };
     if (stage !== 'unknown') return { is: 'undecided', words, isWaiting: stage !== 'refused' && stage !== 'expired' };
   }
 
@@ -120,10 +118,10 @@ async function searchBlock(hash: string, height: number): Promise<HashPlace | 'a
     error.code === 'block-pruned' ? null : Promise.reject(error),
   );
   if (block === null) return 'pruned';
-  if (block.header.hash === hash) return { is: 'block', height };
 
-  const index = block.bundles
-    .flatMap(({ digest, transactions }) => transactions.map((text) => ({ digest, bytes: fromBase64(text) })))
-    .findIndex(({ digest, bytes }) => digest === hash || (bytes !== undefined && hashOf(bytes) === hash));
-  return index < 0 ? 'absent' : { is: 'transaction', height, index };
+  const hashes = block.bundles.flatMap(({ digest, transactions }) => [
+    digest,
+    ...transactions.map((text) => hashOf(fromBase64(text) ?? new Uint8Array())),
+  ]);
+  return block.header.hash === hash || hashes.includes(hash) ? { is: 'decided', height } : 'absent';
 }

@@ -71,6 +71,7 @@ t.test('a long chain without an application', async (t) => {
   await net.init({ parameters });
   await forgeBlocks(network, { blocks: 1_100, transactionBytes: 100 });
   copyForgedLog(network, NAMES.slice(1));
+  writeFileSync(join(network, 'node-3/config.json'), JSON.stringify({ ...net.config('node-3'), retainBlocks: 1_024 }));
   for (const name of NAMES) net.start(name);
   const { context, page, shows, search, inspect } = await openBrowser(t);
   await net.inEpoch(0, NAMES);
@@ -142,7 +143,17 @@ t.test('a long chain without an application', async (t) => {
     await shows(words);
     await inspect('wrong-genesis');
   }
-  await page.getByLabel('Your genesis').setInputFiles(join(network, 'genesis.json'));
+  await page.getByRole('button', { name: 'Remove given.json' }).click();
+  await shows(/Block 1101.*starts from the genesis document of this page's server/);
+
+  step(t, 'a file that is dropped beside its box is taken');
+  const note = page.getByText('Every proof starts from');
+  await note.scrollIntoViewIfNeeded();
+  const { x, y } = (await note.boundingBox())!;
+  const devTools = await context.newCDPSession(page);
+  const data = { items: [], files: [join(network, 'genesis.json')], dragOperationsMask: 1 };
+  for (const type of ['dragEnter', 'dragOver', 'drop'] as const)
+    await devTools.send('Input.dispatchDragEvent', { type, x: x + 20, y: y + 10, data });
   await shows(/Block 1101.*starts from your genesis document/);
 
   step(t, 'the console leads to an old transaction, and keeps its hash');
@@ -193,6 +204,14 @@ t.test('a long chain without an application', async (t) => {
   await page.goto(`${/http\S+(?=#)/.exec(command.stdout)}#explorer/transaction/${old.transaction}/1040`);
   await shows(/number 0 in block 1030\b/);
   t.strictSame(await page.locator('h2').allTextContents(), ['Order']);
+
+  step(t, 'a search at a node that has pruned blocks says so');
+  const pruning = net.api('node-3');
+  await eventually('node-3 has pruned', async () => (await fetchJson(`${pruning}/v1/blocks?limit=1`)).lowest > 3);
+  await page.goto(`${pruning}/#explorer/transaction/${(await readBlock(3)).transaction}/100`);
+  await shows(/Not found in the blocks (\d+) to 99.*keeps no block below \1\. Ask a node with more history/);
+  await inspect('pruned');
+  await search('3', /No answer.*the lowest stored block is/);
 
   step(t, 'a lost node is named in words');
   await page.goto(`${url}/#explorer`);
@@ -281,9 +300,12 @@ t.test('[WHY-31] browsing every page, with right and wrong tokens, changes no st
     await shows(content);
   }
 
-  step(t, 'every page, at a node with tokens and at one without');
-  for (const name of ['node-1', 'node-0']) {
-    await page.goto(`${net.api(name)}/#explorer`);
+  step(t, 'every page, at a node with tokens, at one without, and through `synod console`');
+  const command = new Program(['console', '--network', 'net'], { cwd: net.dir });
+  net.nodes.set('console', command);
+  await command.printed('#console');
+  for (const url of [`${net.api('node-1')}/`, `${net.api('node-0')}/`, /http\S+(?=#)/.exec(command.stdout)]) {
+    await page.goto(`${url}#explorer`);
     await shows(`Block ${height}`);
     for (const [text, result] of [
       [String(height), /1 transaction.*applied/],
