@@ -129,7 +129,7 @@ export const answerForms = {
   outcomes: z.extend(answerSchemaOf('outcomes', z.enum([OWN_PATHS.outcome, OWN_PATHS.outcomes])), {
     outcomes: z
       .optional(z.array(z.unknown()))
-      .check(z.describe('What `value` holds: docs/reference/ledger.md, "Outcomes".')),
+      .check(z.describe('What `value` holds: docs/applications/ledger-class.md, "Outcomes".')),
   }),
   fate: z.extend(answerSchemaOf('fate', z.literal(OWN_PATHS.fate)), {
     fate: z
@@ -137,7 +137,7 @@ export const answerForms = {
         status: z.enum(['applied', 'refused', 'conflict', 'never']),
         bytes: hexSchema,
       })
-      .check(z.describe('What the answer proves about these bytes: docs/reference/ledger.md, "Fates".')),
+      .check(z.describe('What the answer proves about these bytes: docs/applications/ledger-class.md, "Fates".')),
   }),
   account: answerSchemaOf('account', z.literal('account')),
   state: answerSchemaOf('state', z.string()),

@@ -53,7 +53,7 @@ if [ $# -eq 1 ]; then
   if [ -f "$1" ]; then cp -- "$1" "$draft/main.js"; else cp -RP -- "$1/." "$draft"; fi
   chmod -R u=rwX,go=rX "$draft"
   mv -T "$draft" $code 2>/dev/null || diff -rq --no-dereference "$draft" $code >/dev/null ||
-    fail "$code holds other code [enable-other-code]" "If that code has never run, remove $code. Otherwise see docs/how-to/upgrade-an-application.md."
+    fail "$code holds other code [enable-other-code]" "If that code has never run, remove $code. Otherwise see docs/applications/upgrade-an-application.md."
 fi
 
 # The passphrase is in no argument and in no exported variable: printf is a part of the shell.

@@ -59,4 +59,4 @@ if [ -n "$certificate" ]; then
 fi
 ln -sfn "$target" /opt/synod
 ln -sfn /opt/synod/bin/synod /usr/local/bin/synod
-echo "installed in $target; the next steps are in /opt/synod/lib/docs/how-to/found-a-network.md"
+echo "installed in $target; the next steps are in /opt/synod/lib/docs/manual/found-a-network.md"

@@ -1,4 +1,4 @@
-# Alert rules for synod (docs/how-to/monitor.md). A job must hold the nodes that can replace each other for their users.
+# Alert rules for synod (docs/manual/monitor.md). A job must hold the nodes that can replace each other for their users.
 # `member` is the node that reports, and `peer` is the member that it reports about.
 #
 # A node is expected to answer if it is a target of a job whose name begins with `synod`, or if it has answered within
@@ -34,7 +34,7 @@ groups:
           summary: "No node{{ if $labels.job }} of the job {{ $labels.job }}{{ end }} can serve a user"
           description: "Run `synod why` in a node's folder. If the nodes are well, look at the targets of Prometheus."
 
-      # docs/how-to/monitor.md sets up the probe that writes this series.
+      # docs/manual/monitor.md sets up the probe that writes this series.
       - alert: SynodProbeFails
         expr: synod_probe_exit_code > 0
         for: 3m

@@ -9,7 +9,7 @@
 //
 // Replica keys stay on their hosts. A remote signer could not check a statement about an application's state, would
 // add three round trips to each receipt, and its connection would be one more cause of outages. A stolen replica key
-// makes one faulty member, until its operator revokes it (docs/how-to/end-a-takeover.md).
+// makes one faulty member, until its operator revokes it (docs/manual/end-a-takeover.md).
 
 import { type Bytes, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';

@@ -1,6 +1,6 @@
 // The entry point `synod/ledger`: the contract of applications, and the parts from which a ledger is built.
 // This code runs on the server, in the application's process, and only under Node. Begin reading at application.ts for
-// the contract, and at ledger.ts for the base class. docs/learn/ledger.md is the guide.
+// the contract, and at ledger.ts for the base class. docs/applications/first-application.md is the guide.
 
 /**
  * Write an application (a ledger) that runs on synod.

@@ -1,6 +1,6 @@
 // The main file of this folder: `Ledger`, the base class for an application with signed transactions. An author writes
 // `apply`, and gets safe repeats, timers, storage, snapshots, and outcomes that users can prove. See
-// docs/learn/ledger.md.
+// docs/applications/first-application.md.
 //
 // A block runs the hook `begin`, then the timers that are due, and then each transaction in these steps:
 //   1. Check the signature, the times, and that the id is unused. Otherwise nothing changes, and there is no outcome.

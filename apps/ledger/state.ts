@@ -1,5 +1,5 @@
 // The durable state of a ledger, as the author's methods read and write it: a map from strings to JSON values.
-// See docs/reference/ledger.md. This class checks keys and values, and store.ts keeps them.
+// See docs/applications/ledger-class.md. This class checks keys and values, and store.ts keeps them.
 // Values are stored as text, and `get` returns a copy. So changing an object changes nothing until `set` is called.
 // A failure of the database is also recorded in the store, so that the block fails even if the ledger catches the
 // error. A passed limit is recorded too, so that the transaction is refused.

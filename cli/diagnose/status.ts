@@ -37,7 +37,7 @@ const define = () =>
       `
 The command asks all members for signed reports, as \`synod why\` does. It also shows the observers (non-voting nodes)
 whose HTTP APIs are known.
-docs/reference/consensus-state.md explains the columns for Paxos and Raft.
+docs/protocols/consensus-state.md explains the columns for Paxos and Raft.
 The exit code is 4 if no node answers.
 
 Examples:

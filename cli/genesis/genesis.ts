@@ -1,5 +1,5 @@
 // `synod genesis`: creates a network among organisations ("parties") that do not trust each other.
-// docs/how-to/found-a-network.md has the steps for operators.
+// docs/manual/found-a-network.md has the steps for operators.
 //
 // `synod init` (init.ts) makes all keys on one machine, so its user could sign for every member. Here no secret leaves
 // its owner:
@@ -156,7 +156,7 @@ export function genesisCommand() {
     .addHelpText(
       'after',
       `
-docs/how-to/found-a-network.md has all steps.
+docs/manual/found-a-network.md has all steps.
 
 Examples:
   $ synod genesis assemble north.json south.json east.json west.json --name harbour --out genesis.json
@@ -325,7 +325,7 @@ function collectIssuers(
   if (issuers.length > ISSUERS_MAX)
     throw usageError(
       `these are ${issuers.length} issuers, and a chain has at most ${ISSUERS_MAX}`,
-      'Let several parties name the same issuer, as docs/how-to/access.md describes.',
+      'Let several parties name the same issuer, as docs/manual/access.md describes.',
     );
   return issuers.length === 0 ? undefined : issuers;
 }
@@ -520,7 +520,7 @@ async function writeGenesisAndConfig(directory: string, genesis: Bytes, config: 
 }
 
 async function printStartAdvice({ initial: { app } }: Genesis, directory: string, flags: string[]): Promise<void> {
-  if (app && isDriver(app)) await writeLine(`first: set up ${app.name}, as docs/how-to/run-a-stock-ledger.md says`);
+  if (app && isDriver(app)) await writeLine(`first: set up ${app.name}, as docs/applications/run-a-driver.md says`);
   const enable = commandLine`sh /opt/synod/enable.sh ${flags} ${app && !isDriver(app) ? ['APPLICATION'] : []}`;
   const start = commandLine`synod start ${directory} ${flags}`;
   await writeLine(`next: ${enable}, or without systemd: ${start}`);

@@ -65,7 +65,7 @@ export const doctorCommand = () => define().action(runDoctor);
 
 const failedTrialResult = (error: unknown) => ({
   found: errorMessageOf(error),
-  remedy: 'see docs/reference/drivers.md',
+  remedy: 'see docs/applications/drivers.md',
 });
 
 /** Runs all checks and prints their results. */

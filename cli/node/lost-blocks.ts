@@ -148,5 +148,5 @@ export const blocksLostError = (lost: readonly Gap[], result: string): CommandEr
     sentence: `${result}, but ${describeLostBlocks(lost)} in the backup`,
     remedy:
       'A restored node serves all other blocks, and fetches the lost ones from any node that has them. Keep the ' +
-      'older backups, which may have them too (docs/how-to/recover.md#lost-blocks).',
+      'older backups, which may have them too (docs/manual/recover.md#lost-blocks).',
   });

@@ -345,7 +345,7 @@ async function diagnoseLog(files: NodeFiles, floor: LogPosition, damage: DamageR
 const describeSegmentRemedy = (logDir: string): string =>
   `if only a backup has the lost blocks, copy their segments from it to ${join(logDir, SEGMENTS_FOLDER)}, and rename ` +
   'any file that is in the way; without a copy they stay lost, and the node serves all other blocks ' +
-  '(docs/how-to/recover.md#lost-blocks)';
+  '(docs/manual/recover.md#lost-blocks)';
 
 const lossDescriptions: Partial<Record<GuardErrorCode, string>> = {
   'guard-missing': 'missing',

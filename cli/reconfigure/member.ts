@@ -324,7 +324,9 @@ Examples:
         'members that lie; the other protocols tolerate only crashes.',
     )
     .addArgument(
-      new Argument('<protocol>', 'the new protocol; docs/how-to/choose-a-protocol.md compares them').choices(protocols),
+      new Argument('<protocol>', 'the new protocol; docs/protocols/choose-a-protocol.md compares them').choices(
+        protocols,
+      ),
     )
     .action((protocol, options) => draftChange(options, [{ change: 'set-protocol', protocol }]));
   return param;
@@ -334,7 +336,7 @@ function setIssuers(issuers: Bytes[]): Change {
   if (issuers.length <= ISSUERS_MAX) return { change: 'set-issuers', issuers };
   throw usageError(
     `a chain has at most ${ISSUERS_MAX} issuers`,
-    'Let several parties share an issuer, as docs/how-to/access.md describes.',
+    'Let several parties share an issuer, as docs/manual/access.md describes.',
   );
 }
 

@@ -45,7 +45,7 @@ export function partyCommand() {
       'after',
       `
 The new firm's node first catches up as an observer, and signs last, with \`synod change member promote\`.
-docs/how-to/change-members.md has all steps.
+docs/manual/change-members.md has all steps.
 
 Examples:
   $ synod change party add delta.json --network /var/lib/synod --out add.json

@@ -89,7 +89,7 @@ time, as \`synod node repair\` says.
 The steps, in which NODE is a node's directory, and NAME its name:
   1. At each member that has lost its directory: \`synod restore BACKUP --to NODE --new-key\`.
      At each other member that has lost its sign-state: \`synod node repair NODE --new-key\`.
-     Without a backup, see docs/how-to/recover.md.
+     Without a backup, see docs/manual/recover.md.
   2. At each node, also at observers: stop the node.
      At one member: \`synod recover freeze NODE --plan\`, which names the operators who must still have their keys.
      At each node: \`synod recover freeze NODE --out NAME.memory\`.

@@ -32,7 +32,7 @@ export async function wrapDriverErrors<Result>(check: () => Result): Promise<Awa
     throw new CommandError({
       code: 'driver-unusable',
       sentence: errorMessageOf(error),
-      remedy: 'See docs/reference/drivers.md.',
+      remedy: 'See docs/applications/drivers.md.',
     });
   }
 }

@@ -251,7 +251,7 @@ export const appMissingError = (module: string): CommandError =>
 const selfRepairAdvice =
   'A running node repairs its log by itself, if the volume has room for the repair. Start the node, and do what ' +
   '`synod why` says. Then run this command again. If the start fails, move the node to a sound disk ' +
-  '(docs/how-to/recover.md). Keep the log, because it may hold the only copy of old blocks.';
+  '(docs/manual/recover.md). Keep the log, because it may hold the only copy of old blocks.';
 
 const askRepair = 'Run `synod node repair CONFIG`, which names the repair.';
 const configFromBackup = `If the config is lost or damaged, ${FROM_BACKUP}.`;
@@ -266,7 +266,7 @@ const remedies: Record<ConfigProblem['refused'], string> = {
   'config-invalid': `Correct this field; docs/reference/config.md lists all of them. ${configFromBackup}`,
   'genesis-unreadable': `Give the path of the genesis.json that all members of this network hold. ${genesisFromBackup}`,
   'genesis-invalid': `Take the genesis.json of the other members, byte for byte: its hash is the chain id. ${genesisFromBackup}`,
-  'genesis-older': `Use the release that founded this network, or found a new one (docs/how-to/upgrade.md). If the document is new, do not accept it. ${genesisFromBackup}`,
+  'genesis-older': `Use the release that founded this network, or found a new one (docs/manual/upgrade.md). If the document is new, do not accept it. ${genesisFromBackup}`,
   'config-genesis': `Make the config agree with the genesis document. ${configFromBackup} ${genesisFromBackup}`,
 };
 
@@ -338,7 +338,7 @@ const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
   'storage-read-failed': 'Check the disk; `synod node repair CONFIG` checks the files.',
   'storage-wrong-chain': `Is dataDir right? ${sameGenesis}`,
   'storage-format-newer': 'Install the version of synod that wrote the log, or a later one.',
-  'storage-format-older': 'Run the release that wrote the log. This version converts none (docs/how-to/upgrade.md).',
+  'storage-format-older': 'Run the release that wrote the log. This version converts none (docs/manual/upgrade.md).',
   'storage-locked':
     'Is the node running already? Stop it, or wait for the end of the command that uses its files, such as a repair ' +
     'or a backup. The lock ends with its process, so there is no file to delete.',
@@ -378,7 +378,7 @@ const fileAdvice: Partial<Record<SystemErrorKind, string>> = {
   'wrong-type':
     'The path leads to a folder where a file belongs, or the reverse. Correct the path, or rename what is in the way.',
   full: "Free some space on the volume, or enlarge it or the user's quota.",
-  unreadable: 'Check the disk. If it fails, move the node (docs/how-to/recover.md).',
+  unreadable: 'Check the disk. If it fails, move the node (docs/manual/recover.md).',
   detached: 'The device or the server of the volume is gone. Mount the volume again.',
 };
 

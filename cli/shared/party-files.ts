@@ -1,5 +1,5 @@
 // The files of a party, which is an organisation with one member, one operator and usually one issuer
-// (genesis/genesis.ts, docs/how-to/found-a-network.md).
+// (genesis/genesis.ts, docs/manual/found-a-network.md).
 //
 // A founder's directory holds its replica key, a client key, a sign-state that belongs to no chain yet, and party.json.
 // Only party.json is sent to the others. It has the party's name, address and public keys, and each of those keys signs

@@ -1,5 +1,5 @@
 // The main file of fresh reads: the proof that an answer has every block that was decided before the reader asked.
-// This file runs in browsers too. docs/reference/reads.md has the guarantees.
+// This file runs in browsers too. docs/applications/reads.md has the guarantees.
 //
 // The problem: a certified state can be of any age, because a node can keep old statements. A user who takes an old
 // time or balance for the current one makes wrong payments. So reads are linearizable by default, in four steps:
@@ -40,7 +40,7 @@ import { ClientError } from '../errors.ts';
 import { hexToBytes } from '../json.ts';
 import { randomBytes } from '../runtime.ts';
 
-/** The options of a read. docs/reference/reads.md says what each kind of read guarantees. */
+/** The options of a read. docs/applications/reads.md says what each kind of read guarantees. */
 export interface ReadOptions {
   /**
    * With `linearizable`, the default, the answer has every write that anybody saw acknowledged before the call.

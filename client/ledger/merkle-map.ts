@@ -1,5 +1,5 @@
 // A map with one hash for its whole content, and with proofs of presence and absence. That hash is the application hash
-// of a `Ledger`. docs/reference/ledger.md defines the format.
+// of a `Ledger`. docs/applications/ledger-class.md defines the format.
 //
 // The map is a crit-bit tree (a binary Patricia trie). A key's path is the SHA-256 of the key. A leaf holds the path,
 // the hash of the value, and the path of the next key. A branch holds the first bit in which the paths below it differ,

@@ -46,7 +46,7 @@ export const problems = {
   'content-encoding-unsupported': [415, 'compressed bodies are not supported'],
   'idempotency-key-unsupported': [
     400,
-    'no node filters repeated requests, so remove this header; put an id into the signed transaction, and apply each id once: docs/learn/own-ledger.md#deduplication-send-twice-apply-once',
+    'no node filters repeated requests, so remove this header; put an id into the signed transaction, and apply each id once: docs/manual/own-ledger.md#deduplication-send-twice-apply-once',
   ],
   'body-empty': [400, 'a transaction has at least one byte'],
   'body-too-large': [413, 'the body is larger than any bundle of this chain'],

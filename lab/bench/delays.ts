@@ -1,5 +1,5 @@
 // The bench's part `delays`: measures how many message delays a decision takes, with real processes and sockets.
-// docs/learn/playground.md counts the same in the simulator.
+// docs/protocols/playground.md counts the same in the simulator.
 //
 // A relay adds 40 ms between any two replicas, which outweighs all work. So the time of a request, divided by 40 ms, is
 // about the number of messages in sequence. The cluster tolerates two faults. One bundle at a time is sent by HTTP,

@@ -2,7 +2,7 @@
 // baselines.ts multiplies these counts by the measured times, which gives the baseline of a commit's latency.
 //
 // Only steps that must happen one after the other count. For example, all replicas write at the same time, and that
-// counts as one write. The counts are written by hand. docs/learn/playground.md counts the same, and
+// counts as one write. The counts are written by hand. docs/protocols/playground.md counts the same, and
 // test/protocol/crash/figures.test.ts checks it in the simulator.
 
 import { type Protocol, quorumsAmong } from '../../protocol/base/modes.ts';

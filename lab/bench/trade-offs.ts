@@ -1,6 +1,6 @@
 // The bench's part `protocols`: measures what each of the six protocols costs, for a lone user and for a crowd. The
 // members are real processes, and a relay delays every link. figures.ts draws the results for
-// docs/explain/protocols.md.
+// docs/protocols/comparison.md.
 //
 // Each cluster tolerates two faults, because with three members Fast Paxos saves nothing. The lone user submits at a
 // member that does not lead, as most users do. The crowd is spread over all members that take transactions. Messages

@@ -1,4 +1,4 @@
-// The two version numbers that this build knows. docs/how-to/upgrade.md says when each one rises.
+// The two version numbers that this build knows. docs/manual/upgrade.md says when each one rises.
 //   wire   The format of messages. The two ends of a connection use the highest one that both know, so replicas can be
 //          upgraded one at a time.
 //   rules  What makes a block valid. All replicas must apply the same rules, so the epoch names them, and only an epoch

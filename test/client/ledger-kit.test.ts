@@ -210,7 +210,7 @@ t.test('[APP-48] a skipped transaction reaches no method of a ledger, and uses i
 
 t.test("the guide's migration converts every account, while users go on", async (t) => {
   const [code] = /\/\/ migrating\.js.*?\n}\n/s.exec(
-    readFileSync(projectPath('docs/how-to/upgrade-an-application.md'), 'utf8'),
+    readFileSync(projectPath('docs/applications/upgrade-an-application.md'), 'utf8'),
   )!;
   const source = code.replace('synod/ledger', moduleUrl('apps/ledger/index.ts').href);
   const ledger: Ledger = new (await import(`data:text/javascript,${encodeURIComponent(source)}`)).default();

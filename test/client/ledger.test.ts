@@ -76,7 +76,7 @@ async function copied(from: Pick<Ledger, 'snapshots'>, to: Pick<Ledger, 'snapsho
   assert.deepEqual((await to.snapshots.restore(snapshot, chunks())).hash, snapshot.hash);
 }
 
-/** The root as docs/reference/ledger.md defines it, without pages. */
+/** The root as docs/applications/ledger-class.md defines it, without pages. */
 function rootOf(entries: Iterable<[string, string]>): string {
   const hashOf = (leaves: Buffer[][], bit: number): Buffer => {
     if (leaves.length === 1) return sha(Uint8Array.of(0), ...leaves[0]!);

@@ -86,9 +86,9 @@ t.test('only a tested geth starts, and no flag opens another namespace', async (
   await t.resolves(check('1.13.15-stable', '--any-version', geth));
   for (const flag of ['--http.api', '-ws.api=testing', '--ipcpath=x', '--authrpc.addr', '--override.osaka=9'])
     await t.rejects(check(tested, geth, flag), /is the driver's to set/, flag);
-  for (const page of ['docs/how-to/run-an-application.md', 'docs/learn/ethereum.md', '.ci/ledgers'])
+  for (const page of ['docs/applications/run-an-application.md', 'docs/applications/ethereum.md', '.ci/ledgers'])
     t.match(readFileSync(projectPath(page), 'utf8'), GETH_VERSIONS[0]!, `${page} names the newest`);
-  t.match(readFileSync(projectPath('docs/reference/drivers.md'), 'utf8'), GETH_VERSIONS.join(', '));
+  t.match(readFileSync(projectPath('docs/applications/drivers.md'), 'utf8'), GETH_VERSIONS.join(', '));
 });
 
 t.test('a command says what is missing before it writes anything', async (t) => {

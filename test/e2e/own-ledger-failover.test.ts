@@ -1,4 +1,4 @@
-// The example ledgers fail over between a firm's two hosts, a member and an observer, as docs/learn/own-ledger.md says.
+// The example ledgers fail over between a firm's two hosts, a member and an observer, as docs/manual/own-ledger.md says.
 // The hosts are network namespaces, so a cut drops packets without a reset. The nodes have TLS, and share one token.
 //
 // Each ledger's user pays one payment after the other, so every cut meets open submissions and long polls.

@@ -1,4 +1,4 @@
-// Builds the three ledgers of docs/learn/own-ledger.md with the lesson's commands, and runs them through crashes, a
+// Builds the three ledgers of docs/manual/own-ledger.md with the lesson's commands, and runs them through crashes, a
 // lying primary and a change of members. Their generated clients also read every answer of openapi.test.ts.
 // Suite: release, alone.
 
@@ -50,7 +50,7 @@ print(json.dumps([sorted(db.execute(f'SELECT {what}')) for what in ['name, balan
 }
 
 t.test("the lesson's commands build the ledgers", { skip, timeout: 0 }, async (t) => {
-  for (const command of BUILDS) t.match(readFileSync(projectPath('docs/learn/own-ledger.md'), 'utf8'), command);
+  for (const command of BUILDS) t.match(readFileSync(projectPath('docs/manual/own-ledger.md'), 'utf8'), command);
   await buildLedgers(root);
 });
 

@@ -1,4 +1,4 @@
-// Runs every command of docs/learn/production.md, in the page's order, on a host of the drill with a real systemd.
+// Runs every command of docs/how-to/production.md, in the page's order, on a host of the drill with a real systemd.
 // If the page shows the output of a block, that block only reads, and is repeated until it prints that output.
 // Suite: release, alone.
 
@@ -26,7 +26,7 @@ const EXAMPLE_FILES = [
   'ledger@.service',
 ];
 
-const page = readFileSync(projectPath('docs/learn/production.md'), 'utf8');
+const page = readFileSync(projectPath('docs/how-to/production.md'), 'utf8');
 const blocks = [...page.matchAll(/```sh\n(.*?)```(?:\n\n```text\n(.*?)```)?/gs)].map(([, commands = '', output]) => ({
   commands,
   output,

@@ -5,7 +5,7 @@
 import { execFileSync } from 'node:child_process';
 import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { basename, join, posix } from 'node:path';
+import { basename, join } from 'node:path';
 import t from 'tap';
 import { projectPath } from '../../daemon/process/project-files.ts';
 import { launchBrowser } from '../support/browser.ts';
@@ -16,34 +16,34 @@ t.setTimeout(0);
 
 /** Questions of an operator, each with the guide that answers it, and perhaps the start of a section's anchor. */
 const QUESTIONS = {
-  'How do I sign with an HSM?': 'sign-in-a-device',
-  'genesis ceremony': 'found-a-network',
-  'How do I take a backup?': 'back-up',
-  'rolling upgrade': 'upgrade',
-  'How do I add a member?': 'change-members',
-  'renew a TLS certificate': 'tls',
-  'log retention and compaction': 'keep-history',
-  'disaster recovery after quorum loss': 'recover',
-  'Prometheus alerts': 'monitor',
-  'hardware requirements': 'size-a-host',
-  'consumer offset': 'watch-reader-lag',
-  'maximum message size': '../reference/node',
-  'Helm chart': 'run-in-kubernetes',
-  'API authentication': 'tokens',
-  'key rotation': 'change-members',
-  troubleshooting: 'find-out-why-it-stalls',
-  'a firm leaves the consortium': 'change-members',
-  'firewall ports': 'found-a-network',
-  'incident viewer': 'replay-an-incident',
-  postmortem: 'replay-an-incident',
-  linearizability: '../reference/reads',
-  idempotent: '../learn/own-ledger#duplicate',
-  idempotence: '../learn/own-ledger#duplicate',
-  'exactly once': '../learn/own-ledger#deduplication',
-  'at least once': '../learn/own-ledger#deduplication',
-  'Idempotency-Key': '../learn/own-ledger#duplicate',
-  duplicates: '../learn/own-ledger#duplicate',
-  'replay protection': '../learn/own-ledger#duplicate',
+  'How do I sign with an HSM?': 'how-to/sign-in-a-device',
+  'genesis ceremony': 'manual/found-a-network',
+  'How do I take a backup?': 'manual/back-up',
+  'rolling upgrade': 'manual/upgrade',
+  'How do I add a member?': 'manual/change-members',
+  'renew a TLS certificate': 'how-to/tls',
+  'log retention and compaction': 'how-to/keep-history',
+  'disaster recovery after quorum loss': 'manual/recover',
+  'Prometheus alerts': 'manual/monitor',
+  'hardware requirements': 'how-to/size-a-host',
+  'consumer offset': 'how-to/watch-reader-lag',
+  'maximum message size': 'reference/node',
+  'Helm chart': 'how-to/run-in-kubernetes',
+  'API authentication': 'manual/tokens',
+  'key rotation': 'manual/change-members',
+  troubleshooting: 'manual/find-out-why-it-stalls',
+  'a firm leaves the consortium': 'manual/change-members',
+  'firewall ports': 'manual/found-a-network',
+  'incident viewer': 'how-to/replay-an-incident',
+  postmortem: 'how-to/replay-an-incident',
+  linearizability: 'applications/reads',
+  idempotent: 'manual/own-ledger#duplicate',
+  idempotence: 'manual/own-ledger#duplicate',
+  'exactly once': 'manual/own-ledger#deduplication',
+  'at least once': 'manual/own-ledger#deduplication',
+  'Idempotency-Key': 'manual/own-ledger#duplicate',
+  duplicates: 'manual/own-ledger#duplicate',
+  'replay protection': 'manual/own-ledger#duplicate',
 };
 const BASE = '/synod/';
 
@@ -150,7 +150,7 @@ t.test("an operator's question finds its guide among the first three results", a
     await results.first().waitFor();
 
     const links = await Promise.all((await results.all()).slice(0, 3).map((result) => result.getAttribute('href')));
-    t.match(links.join(' '), posix.join('/how-to', guide.replace(/#|$/, '.html$&')), question);
+    t.match(links.join(' '), `/${guide.replace(/#|$/, '.html$&')}`, question);
   }
   await keepScreenshot('search');
 });

@@ -29,14 +29,14 @@ for (const part of [...SWEEPS, 'distance', 'protocols'])
         readFileSync(join(directory, file), 'utf8'),
         `to redraw ${file}: npm run bench -- --draw --results docs/bench`,
       );
-    t.match(read(part === 'protocols' ? 'docs/explain/protocols.md' : 'README.md'), `/bench/${part}.svg)`);
+    t.match(read(part === 'protocols' ? 'docs/protocols/comparison.md' : 'README.md'), `/bench/${part}.svg)`);
     // The page describes the machine of the sweeps, and quotes nothing of the other parts.
     const isSweep = SWEEPS.some((sweep) => sweep === part);
     const quoted = isSweep ? `revision ${JSON.parse(saved).revision}` : `(../bench/${part}.txt)`;
     t.match(read('docs/explain/benchmarks.md'), quoted);
   });
 
-t.test('the saved results support what docs/explain/protocols.md says about its figure', async (t) => {
+t.test('the saved results support what docs/protocols/comparison.md says about its figure', async (t) => {
   const { points }: TradeOffsResult = JSON.parse(read('docs/bench/protocols.json'));
   const lone = points.filter(({ users }) => users === 1);
   const crowd = points.filter(({ users }) => users > 1);

@@ -15,17 +15,17 @@ t.setTimeout(0);
 
 const read = (path: string) => readFileSync(projectPath(path), 'utf8');
 const readme = read('README.md');
-const quickStart = read('docs/learn/first-network.md');
+const quickStart = read('docs/manual/first-network.md');
 
 t.test('the README names the version of the package', async (t) => {
   t.match(readme, `Version ${JSON.parse(read('package.json')).version}:`);
 });
 
 t.test('the simulator draws the moving picture of the README', async (t) => {
-  const script = /--svg --script '(.*)'/.exec(read('docs/learn/playground.md'))![1]!;
+  const script = /--svg --script '(.*)'/.exec(read('docs/protocols/playground.md'))![1]!;
   const { stdout } = await npmRunSim(['--svg', '--script', script]);
   t.match(readme, '(docs/liar.svg)');
-  t.equal(read('docs/liar.svg'), stdout, 'docs/learn/playground.md has the command that redraws it');
+  t.equal(read('docs/liar.svg'), stdout, 'docs/protocols/playground.md has the command that redraws it');
   for (const part of ['<animateMotion', 'node-0 lies', '✓ paid']) t.match(stdout, part);
 });
 

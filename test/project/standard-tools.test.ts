@@ -29,7 +29,7 @@ t.test('tap runs a test file, and reports its coverage', async (t) => {
 });
 
 t.test("the quick start's hello.ts has its types", async (t) => {
-  const example = /```ts\n(.*?)\n```/s.exec(readFileSync(projectPath('docs/learn/first-network.md'), 'utf8'))![1]!;
+  const example = /```ts\n(.*?)\n```/s.exec(readFileSync(projectPath('docs/manual/first-network.md'), 'utf8'))![1]!;
   // The folder is inside the package, so 'synod' resolves as it does in a clone.
   const cwd = testdir(t, { 'hello.ts': `${example}\n// @ts-expect-error\nreceipt.noSuchField;` });
   const options = '--ignoreConfig --noEmit --strict --skipLibCheck --module nodenext --types node'.split(' ');

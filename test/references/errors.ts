@@ -49,7 +49,7 @@ const changes: Record<(ControlProblem | ControlFlaw)['refused'], string> = {
   'control-expired': 'past its last height',
   'control-signer-unknown': 'a signer is not an operator',
   'control-unauthorised':
-    'too few operators have signed; under rules 6, also for an own change beyond [the limits](../how-to/change-members.md#changes-by-one-operator)',
+    'too few operators have signed; under rules 6, also for an own change beyond [the limits](../manual/change-members.md#changes-by-one-operator)',
   'control-too-soon':
     'under rules 5, one operator has signed a further own change, before the epoch was one checkpoint interval old',
   'control-name-unknown': 'no such member',

@@ -145,7 +145,7 @@ const withLedger: readonly Example[] = [
     about:
       'This example and the next one use a second network, which runs the ledger `apps/examples/accounts/ledger.ts`. ' +
       'The file `payment` holds a transfer of 5 to Alice, signed with `UserKey` of the [SDK](sdk.md). ' +
-      'Each entry of `proof.outcomes` proves the [outcome](ledger.md#outcomes) of one transaction.',
+      'Each entry of `proof.outcomes` proves the [outcome](../applications/ledger-class.md#outcomes) of one transaction.',
     command: `curl -s "$API/v1/transactions?wait=outcome&receipts=none" ${BYTES} --data-binary @payment`,
   },
   {
@@ -158,7 +158,7 @@ const withLedger: readonly Example[] = [
   {
     title: "List keys of a ledger's state",
     about:
-      'The answer is [a page of a list](ledger.md#lists), and a file for `synod verify`. ' +
+      'The answer is [a page of a list](../applications/ledger-class.md#lists), and a file for `synod verify`. ' +
       'If `next` is not null, ask again with that key as `after`.',
     command: ({ height }) => `curl -sG "$API/v1/list?height=${height}&limit=1" --data-urlencode from=0`,
   },

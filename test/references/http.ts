@@ -44,7 +44,7 @@ export const httpPage = (): string =>
         'An error of a submission also has `mayBeOrdered` and `retryable`. ' +
         'If a node is new, restored, behind or cut off, it answers 503 instead of a refusal that may not last. ' +
         'The message then quotes that refusal. ' +
-        'A role may need a [token](../how-to/tokens.md); `public` never does.',
+        'A role may need a [token](../manual/tokens.md); `public` never does.',
     ),
     '## Answers to a submission',
     'A 2xx means that the requested `wait` was met.\nA node that stops or leaves gives these answers too, before it closes its port.',
@@ -59,7 +59,7 @@ export const httpPage = (): string =>
         ['another error, or no answer', 'perhaps ordered'],
       ],
     ),
-    'No node filters repeats, so the header `Idempotency-Key` is refused: [your ledger applies each id once](../learn/own-ledger.md#deduplication-send-twice-apply-once).',
+    'No node filters repeats, so the header `Idempotency-Key` is refused: [your ledger applies each id once](../manual/own-ledger.md#deduplication-send-twice-apply-once).',
     '## Routes',
     table(
       ['route', 'role', 'answer'],

@@ -20,7 +20,7 @@ function processTerm(term) {
 
 /** Returns the weight of a section, given its URL. */
 function boostDocument(url) {
-  if (url.includes('/how-to/')) return 2;
+  if (/\/(manual|how-to)\//.test(url)) return 2;
   const isForContributors = /\/(adr\/|spec\.|wire\.|CONTRIBUTING\.)/.test(url);
   return isForContributors ? 0.4 : 1;
 }

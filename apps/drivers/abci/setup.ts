@@ -1,4 +1,4 @@
-// The settings of an ABCI network (docs/reference/drivers.md), and what the commands need to know about this driver.
+// The settings of an ABCI network (docs/applications/drivers.md), and what the commands need to know about this driver.
 // The settings have the fields of CometBFT's genesis file, so an existing file can be used. The schema refuses what
 // cannot work here: vote extensions, and a first block other than 1.
 

@@ -2,7 +2,7 @@
 //
 // geth alone cannot stand behind a load balancer, because it knows neither the other nodes nor whether it is behind.
 // geth also opens a namespace only as a whole, and `debug` can move the head.
-// So this front makes these changes, and docs/reference/drivers.md lists every difference:
+// So this front makes these changes, and docs/applications/drivers.md lists every difference:
 //   - `eth_sendRawTransaction` returns when every node can know the transaction (pool.ts).
 //   - A pending nonce covers every transaction whose hash any node had returned before the question.
 //   - Only the methods that cannot change geth are offered. An archive node offers traces too.

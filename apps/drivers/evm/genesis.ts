@@ -1,4 +1,4 @@
-// The settings of an EVM network, and the genesis file for geth that follows from them (docs/reference/drivers.md).
+// The settings of an EVM network, and the genesis file for geth that follows from them (docs/applications/drivers.md).
 // Every member derives the file from the signed settings, so all have the same genesis block. All forks up to Osaka
 // are active from the start, and a setting schedules Amsterdam. The first state has the system contracts of them all.
 //

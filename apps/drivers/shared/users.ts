@@ -2,7 +2,7 @@
 //
 // A limit that all users share is one that a single user can fill. So each connection has its own small limits, and
 // beyond them the server stops reading from that connection. Only the number of connections is common, and the
-// balancer limits it for each address (docs/how-to/run-a-stock-ledger.md).
+// balancer limits it for each address (docs/applications/run-a-driver.md).
 //
 // `GET /` gives the balancer the node's own readiness. A node that is not ready still answers calls, because an old
 // receipt is true also without a quorum. It refuses calls only while it replays blocks that it may have shown before.

@@ -1,4 +1,4 @@
-// Accounts and signed transfers. Copy this file to start a ledger of your own (docs/learn/ledger.md).
+// Accounts and signed transfers. Copy this file to start a ledger of your own (docs/applications/first-application.md).
 // The base class has checked the signature, the id and the times before `apply` runs.
 // The body is still untrusted JSON, so `apply` checks the type of each field.
 // A transfer takes from one balance what it adds to another, so the sum stays.

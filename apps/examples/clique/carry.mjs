@@ -1,4 +1,4 @@
-// Carries the state of a geth chain over to a new network of synod (docs/how-to/leave-clique.md). It needs only Node.
+// Carries the state of a geth chain over to a new network of synod (docs/applications/leave-clique.md). It needs only Node.
 //
 //   node carry.mjs alloc OLD OUT     writes a genesis file with all accounts of the geth at the URL OLD
 //   node carry.mjs compare OLD NEW   holds the first block of the new chain against the old geth's last block

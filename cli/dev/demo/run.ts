@@ -301,7 +301,7 @@ function printHints(display: Display, { network, directory }: Stage): void {
     commandLine`  npx synod follow --network ${directory} --from newest`,
     '  npm run playground    # learn how it works, in your browser',
     '',
-    'The lesson docs/learn/own-ledger.md builds such a ledger in Python, Go and Java.',
+    'The lesson docs/manual/own-ledger.md builds such a ledger in Python, Go and Java.',
     '',
     'The demo is still running; Ctrl-C ends it.',
   ]);

@@ -105,6 +105,6 @@ export function checkVersions(peers: readonly PeerAnswer[]): DoctorFinding {
 
   const found = `this node runs ${ours}, but ${others.map(({ name, build }) => `${name} runs ${printable(describeBuild(build))}`).join(', ')}`;
   return others.some(({ build }) => commonWireVersion(ownBuild(), build) === null)
-    ? failureFinding(found, 'install versions that share a wire format (docs/how-to/upgrade.md)')
+    ? failureFinding(found, 'install versions that share a wire format (docs/manual/upgrade.md)')
     : warningFinding(found, 'finish the upgrade, one member at a time');
 }

@@ -17,7 +17,7 @@ const stepDownFields = <Member extends z.ZodType>(member: Member) => ({
   reason: z
     .string()
     .regex(/^[a-z-]{1,32}$/)
-    .describe('docs/reference/consensus-state.md has the codes.'),
+    .describe('docs/protocols/consensus-state.md has the codes.'),
   msAgo: count,
 });
 

@@ -33,7 +33,7 @@ export const damageParts = {
     remedy:
       'if another node has the tokens, run `synod node token import` with its new export; if `synod node token list` ' +
       'shows tokens on hold, run `synod node token import --from-backup TOKEN`; if neither is so, run ' +
-      '`synod node token import --none` (docs/how-to/tokens.md)',
+      '`synod node token import --none` (docs/manual/tokens.md)',
   },
   log: { noun: 'the log', remedy: null },
   epochs: { noun: 'the file of epoch proofs', remedy: null },
@@ -72,7 +72,7 @@ export const describeDamage = ({ part, what, isHealed }: Omit<Damage, 'at'>, nod
 const SELF_REPAIR =
   'check the disk; if the node may not write its files, correct their owner, mode or mount; a running node repairs this by itself, if any node has an intact copy';
 /** [DMG-13] The log may be the only copy of its other blocks, so no advice sets it aside. */
-const LOG_REPAIR = `${SELF_REPAIR}; if none has, keep this log, ${ASK_REPAIR} (docs/how-to/recover.md#lost-blocks)`;
+const LOG_REPAIR = `${SELF_REPAIR}; if none has, keep this log, ${ASK_REPAIR} (docs/manual/recover.md#lost-blocks)`;
 
 export const remedyFor = (part: DamagePart): string =>
   damageParts[part].remedy ?? (part === 'log' ? LOG_REPAIR : SELF_REPAIR);

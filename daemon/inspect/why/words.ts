@@ -184,10 +184,10 @@ function describeReason({ code, who, by, isConfirmed, builds }: Reason, formatte
 
 const connectionRemedies: Record<ReasonCode, string> = {
   'unknown-recovery': 'compare the recovery with the published hash, and run `synod recover accept` at {any}',
-  'wire-format': 'give {any} and the others versions that share a wire format (docs/how-to/upgrade.md)',
+  'wire-format': 'give {any} and the others versions that share a wire format (docs/manual/upgrade.md)',
   'other-chain': 'check the address of {any}, and compare the genesis documents',
   'other-history':
-    'find out whether {any} or the others have missed a recovery, and stop those that have (docs/how-to/recover.md)',
+    'find out whether {any} or the others have missed a recovery, and stop those that have (docs/manual/recover.md)',
   'wrong-key': 'check the address of {any}, and that both ends are in the same epoch',
   'key-refused': 'check that {any} and the others are in the same epoch',
   'name-unknown': 'correct the host name of {any}, or its DNS record',

@@ -3,7 +3,7 @@ app.kubernetes.io/name: synod
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* The node's names in Prometheus (docs/how-to/monitor.md). Unlike an IP address, they outlast a pod. */}}
+{{/* The node's names in Prometheus (docs/manual/monitor.md). Unlike an IP address, they outlast a pod. */}}
 {{- define "synod.instance" -}}
 {{ printf "%s.%s" .Release.Name .Release.Namespace | trunc 57 | trimAll "-." }}
 {{- end }}

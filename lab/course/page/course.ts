@@ -4,7 +4,7 @@
 // A chapter first plays a model of its paper (lab/course/play/stories.ts). Then it plays synod's real code, and says
 // what synod does differently. A question is judged by what happens after the visitor's choice, not by the button.
 //
-// A real run is written as its protocol, its number of replicas and its acts, as in a link (docs/learn/playground.md).
+// A real run is written as its protocol, its number of replicas and its acts, as in a link (docs/protocols/playground.md).
 // For example, `raft 3 100.pay.0_400.kill.1` pays at node-0 after 100 ms, and kills node-1 after 400 ms.
 // lab/build.mjs searches this file for quoted rule tags and paths, and copies their texts into the page.
 

@@ -15,7 +15,7 @@ export const SCRIPT_LIMITS = { characters: 4_096, acts: 100, replicas: 7, ms: 60
  */
 const VERSION = 4;
 
-/** The number of replicas that each verb names. docs/learn/playground.md explains the verbs. */
+/** The number of replicas that each verb names. docs/protocols/playground.md explains the verbs. */
 const VERBS = {
   pay: 1,
   double: 1,
@@ -52,7 +52,7 @@ export interface Script {
 }
 
 const REMEDIES = {
-  'script-invalid': 'Copy the whole link again, or see docs/learn/playground.md.',
+  'script-invalid': 'Copy the whole link again, or see docs/protocols/playground.md.',
   'script-version': 'Open the link with the release that made it.',
 };
 

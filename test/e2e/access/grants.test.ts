@@ -1,4 +1,4 @@
-// A permissioned network of real processes, run by the commands of docs/how-to/access.md.
+// A permissioned network of real processes, run by the commands of docs/manual/access.md.
 // Suite: wide.
 
 import { appendFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-// The commands of docs/how-to/leave-clique.md, on a real Clique chain of the last geth that can sign one.
+// The commands of docs/applications/leave-clique.md, on a real Clique chain of the last geth that can sign one.
 // Suite: release.
 
 import { execFile } from 'node:child_process';
@@ -78,7 +78,7 @@ t.test('a Clique chain moves with its balances, code and storage', needs('geth-c
   const counting = alice.sign({ ...fields, nonce: 1, to: counter, value: 5n });
   await send(oldUrl, counting);
 
-  const page = readFileSync(projectPath('docs/how-to/leave-clique.md'), 'utf8').replaceAll('8600', `${port}`);
+  const page = readFileSync(projectPath('docs/applications/leave-clique.md'), 'utf8').replaceAll('8600', `${port}`);
   const [copy = '', alloc = '', settings = '', compare = ''] = [...page.matchAll(/```sh\n(.*?)```/gs)].map(
     ([, lines]) => lines,
   );

@@ -18,7 +18,7 @@ import { needs, shortFolder } from '../../support/ledgers/programs.ts';
 t.setTimeout(0);
 const alice = new EthAccount('alice');
 const settings = { chainId: CHAIN_ID, alloc: funding([alice]) };
-const reference = readFileSync(projectPath('docs/reference/drivers.md'), 'utf8');
+const reference = readFileSync(projectPath('docs/applications/drivers.md'), 'utf8');
 const call = (method: string, params: unknown = [], id = '1') =>
   `{"jsonrpc":"2.0","id":${id},"method":"${method}","params":${JSON.stringify(params)}}`;
 const notification = '{"jsonrpc":"2.0","method":"eth_chainId"}';

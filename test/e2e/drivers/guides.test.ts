@@ -1,4 +1,4 @@
-// The commands and files of docs/learn/ethereum.md and docs/learn/abci.md, with the real programs and tools.
+// The commands and files of docs/applications/ethereum.md and docs/applications/abci.md, with the real programs and tools.
 // Suite: release.
 
 import assert from 'node:assert/strict';
@@ -17,7 +17,7 @@ t.setTimeout(0);
 
 /** Returns the output of `synod dev`, and that of the page's commands. Pinned packages stand in for `npm install`. */
 async function follow(t: Test, page: string, more?: (urls: string[]) => Promise<void>) {
-  const guide = readFileSync(projectPath(`docs/learn/${page}.md`), 'utf8');
+  const guide = readFileSync(projectPath(`docs/applications/${page}.md`), 'utf8');
   const cwd = shortFolder(t, () => dev.end('SIGINT'));
   for (const [, text, name] of guide.matchAll(/^echo '(.*)' > (\S+)$/gm)) writeFileSync(join(cwd, name!), text!);
   const dev: Program = new Program(/^synod (dev .*)/m.exec(guide)![1]!.split(' '), { cwd });

@@ -88,7 +88,7 @@ t.test('[EPO-3] [EPO-16] [EPO-21] keys are replaced by one operator, by a new on
   await inEpoch(3, four);
 
   step(t, 'the other operators replace a lost key');
-  // A key is lost, and nothing else of that replica. docs/how-to/change-members.md: "If the old key is lost, make the
+  // A key is lost, and nothing else of that replica. docs/manual/change-members.md: "If the old key is lost, make the
   // new one `key`, start with `--observe`, and let the other operators sign."
   await net.kill(['node-3']);
   rmSync(join(dir, 'net/node-3/replica.key'));

@@ -1,4 +1,4 @@
-// Four firms with one host each follow docs/how-to/found-a-network.md as printed, and the page's claims are checked.
+// Four firms with one host each follow docs/manual/found-a-network.md as printed, and the page's claims are checked.
 // One firm also runs Prometheus with the page's config, and must be paged in an outage.
 // second-host.test.ts follows the page with two hosts.
 // Suite: release, alone.

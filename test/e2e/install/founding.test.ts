@@ -1,4 +1,4 @@
-// Runs the ceremony of docs/how-to/found-a-network.md without systemd, for an open chain without TLS.
+// Runs the ceremony of docs/manual/found-a-network.md without systemd, for an open chain without TLS.
 // consortium.test.ts runs the whole page. The hosts have their own directories and network namespaces, or else loopback
 // addresses.
 // Suite: wide.

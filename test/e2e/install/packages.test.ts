@@ -51,7 +51,7 @@ await run('npm', ['ci', '--prefer-offline', '--ignore-scripts', '--no-audit', '-
 const { version } = JSON.parse(readFileSync(projectPath('package.json'), 'utf8'));
 const samples: string[] = [];
 for (const [name, document] of Object.entries({
-  synod: 'docs/learn/first-network.md',
+  synod: 'docs/manual/first-network.md',
   'synod-client': 'docs/reference/sdk.md',
 })) {
   const folder = join(root, name);
@@ -133,7 +133,7 @@ t.test('the links in the README of each package lead to its own files', async (t
   for (const name of ['synod', 'synod-client']) {
     const path = join(root, name, 'node_modules', name, 'README.md');
     const text = readFileSync(path, 'utf8');
-    t.match(text, '](docs/how-to/change-members.md');
+    t.match(text, '](docs/manual/change-members.md');
     t.strictSame(deadReferences({ path, text }), []);
   }
 });

@@ -1,6 +1,6 @@
 // Builds the last release from its commit, and rolls a loaded network from it to the working tree, and back.
 // The working tree plays a made-up next release, which knows one more wire format, and later rules.
-// A second network goes through every recorded release and to the newest rules, by docs/how-to/upgrade.md.
+// A second network goes through every recorded release and to the newest rules, by docs/manual/upgrade.md.
 // It changes its members while two builds run in it.
 // The commands of both builds describe a mixed network.
 // Then members of 0.5.1 and of the working tree order together under each protocol, with a leader of either build.

@@ -1,4 +1,4 @@
-// A loaded network with rules 5 is upgraded, and adopts rules 6 as docs/how-to/upgrade.md describes. One operator ends
+// A loaded network with rules 5 is upgraded, and adopts rules 6 as docs/manual/upgrade.md describes. One operator ends
 // epochs alone, before and afterwards. In a release, the older build is the real 0.4.1. In the wide run, a copy of this
 // build that knows only rules 5 stands in for 0.4.1, which takes minutes to build.
 // Suite: wide, split.
@@ -34,7 +34,7 @@ const STOPPED = { code: 2, stderr: /has rules 6, .* \[rules-unknown\]/ };
 
 /** Returns the arguments of the guide's command that begins with these words. */
 function quoteGuide(start: string): string[] {
-  const lines = readFileSync(projectPath('docs/how-to/upgrade.md'), 'utf8').split('\n');
+  const lines = readFileSync(projectPath('docs/manual/upgrade.md'), 'utf8').split('\n');
   return lines
     .find((line) => line.startsWith(start))!
     .split(' ')

@@ -1,4 +1,4 @@
-// A firm follows docs/how-to/found-a-network.md with two hosts, as printed. Then it loses each host in turn, while the
+// A firm follows docs/manual/found-a-network.md with two hosts, as printed. Then it loses each host in turn, while the
 // example ledgers in Python, Go and Java pay and read. A lost host sends no reset: its packets just vanish.
 // At the end, the page's commands take a new, a rotated and a revoked token to the second host.
 // Suite: release, alone.

@@ -1,4 +1,4 @@
-// The code of docs/learn/ledger.md as it stands, on four replicas:
+// The code of docs/applications/first-application.md as it stands, on four replicas:
 // with kills, and with a replica that lies about every value.
 // Suite: release.
 

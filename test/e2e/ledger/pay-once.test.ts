@@ -1,4 +1,4 @@
-// A user follows "Idempotent retries" of docs/learn/ledger.md for several days, on a quiet and then on a busy ledger.
+// A user follows "Idempotent retries" of docs/applications/first-application.md for several days, on a quiet and then on a busy ledger.
 // The guide's ledger and its pay.js run as they are printed, beside `synod ledger send`, against four real replicas.
 // Only the clocks are simulated: all processes share one that the test moves on.
 // Suite: release.

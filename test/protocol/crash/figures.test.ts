@@ -1,4 +1,4 @@
-// Measures the figures of docs/learn/playground.md in simulated delays and writes,
+// Measures the figures of docs/protocols/playground.md in simulated delays and writes,
 // and compares them with the page. FAMILY_PAGE=write updates it.
 // Suite: long.
 
@@ -14,7 +14,7 @@ import { fastQuorum } from '../../../protocol/base/quorum.ts';
 
 t.setTimeout(0);
 
-const page = projectPath('docs/learn/playground.md');
+const page = projectPath('docs/protocols/playground.md');
 const STEP_MS = 10;
 const T = 500;
 /** Messages that are sent even if nothing is ordered. */
@@ -117,7 +117,7 @@ function row(protocol: Protocol): string {
   return `| ${cells.join(' | ')} |`;
 }
 
-t.test('docs/learn/playground.md says what the simulator measures', async (t) => {
+t.test('docs/protocols/playground.md says what the simulator measures', async (t) => {
   const written = readFileSync(page, 'utf8');
   const begin = '<!-- measured -->\n';
   const end = '<!-- /measured -->';

@@ -1,4 +1,4 @@
-// Permissioned chains (docs/how-to/access.md):
+// Permissioned chains (docs/manual/access.md):
 // grants and issuers, the chain state, one core, simulated clusters and both APIs.
 // Suite: long.
 

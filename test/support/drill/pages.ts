@@ -8,22 +8,22 @@ import { projectPath } from '../../../daemon/process/project-files.ts';
 import type { Said } from './machines.ts';
 
 const files = {
-  access: 'how-to/access',
-  application: 'how-to/run-an-application',
-  appUpgrade: 'how-to/upgrade-an-application',
-  backUp: 'how-to/back-up',
-  change: 'how-to/change-members',
+  access: 'manual/access',
+  application: 'applications/run-an-application',
+  appUpgrade: 'applications/upgrade-an-application',
+  backUp: 'manual/back-up',
+  change: 'manual/change-members',
   device: 'how-to/sign-in-a-device',
   evidence: 'how-to/handle-evidence',
-  found: 'how-to/found-a-network',
+  found: 'manual/found-a-network',
   install: 'how-to/install',
   kubernetes: 'how-to/run-in-kubernetes',
   observer: 'how-to/run-an-observer',
-  recover: 'how-to/recover',
+  recover: 'manual/recover',
   serve: 'how-to/serve-users',
-  takeover: 'how-to/end-a-takeover',
-  tokens: 'how-to/tokens',
-  upgrade: 'how-to/upgrade',
+  takeover: 'manual/end-a-takeover',
+  tokens: 'manual/tokens',
+  upgrade: 'manual/upgrade',
 };
 type PageName = keyof typeof files;
 

@@ -1,4 +1,4 @@
-// Four firms that run every command of docs/how-to/found-a-network.md as printed, on hosts of the drill with a real
+// Four firms that run every command of docs/manual/found-a-network.md as printed, on hosts of the drill with a real
 // systemd. This file only fills in the page's variables, types the passphrases, and carries the files that the page names.
 
 import { execFileSync } from 'node:child_process';

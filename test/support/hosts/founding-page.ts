@@ -1,10 +1,10 @@
-// Reads docs/how-to/found-a-network.md, for the tests that count its commands or run them.
+// Reads docs/manual/found-a-network.md, for the tests that count its commands or run them.
 
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { projectPath } from '../../../daemon/process/project-files.ts';
 
-export const foundingPage = readFileSync(projectPath('docs/how-to/found-a-network.md'), 'utf8');
+export const foundingPage = readFileSync(projectPath('docs/manual/found-a-network.md'), 'utf8');
 
 export interface FoundingCommand {
   /** The comment that opens the command's block, such as `on the host`. */

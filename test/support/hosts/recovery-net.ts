@@ -1,4 +1,4 @@
-// A network of processes, with the steps of a recovery from docs/how-to/recover.md.
+// A network of processes, with the steps of a recovery from docs/manual/recover.md.
 
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -14,7 +14,7 @@ export const answersWith = (url: string, status: number) =>
 
 /** Returns the balancer and its URL when both observers are ready. */
 export async function balance(t: Test, net: LedgerNet) {
-  const page = readFileSync(projectPath('docs/how-to/run-a-stock-ledger.md'), 'utf8');
+  const page = readFileSync(projectPath('docs/applications/run-a-driver.md'), 'utf8');
   const url = `http://127.0.0.1:${await freePort()}`;
   const urls: Record<string, string> = {
     '127.0.0.1': url,

@@ -1,4 +1,4 @@
-// Builds the ledgers of docs/learn/own-ledger.md with the lesson's commands, and signs their users' payments.
+// Builds the ledgers of docs/manual/own-ledger.md with the lesson's commands, and signs their users' payments.
 
 import { spawnSync } from 'node:child_process';
 import { createPrivateKey, sign } from 'node:crypto';

@@ -1,4 +1,4 @@
-// The examples of docs/learn/ledger.md, as the files that a reader saves.
+// The examples of docs/applications/first-application.md, as the files that a reader saves.
 
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -6,7 +6,7 @@ import { projectPath } from '../../../daemon/process/project-files.ts';
 
 /** Saves each example under the name in its first line, and lets the examples import this build as `synod`. */
 export function saveGuideFiles(folder: string): void {
-  const guide = readFileSync(projectPath('docs/learn/ledger.md'), 'utf8');
+  const guide = readFileSync(projectPath('docs/applications/first-application.md'), 'utf8');
   for (const [, name, code] of guide.matchAll(/```js\n\/\/ (\S+)\n(.*?)```/gs))
     writeFileSync(join(folder, name!), code!);
 

@@ -1,4 +1,4 @@
-// A ledger that synod orders. docs/learn/own-ledger.md explains it.
+// A ledger that synod orders. docs/manual/own-ledger.md explains it.
 // SYNOD_TOKEN can hold a token, and SSL_CERT_FILE can name a private CA.
 package main
 

@@ -1,4 +1,4 @@
-"""A ledger that synod orders. docs/learn/own-ledger.md explains it.
+"""A ledger that synod orders. docs/manual/own-ledger.md explains it.
 
     python3 python/ledger.py run URL... DATABASE  applies the log, as the nodes at the URLs deliver it
     python3 python/ledger.py send URL...          submits each line of standard input

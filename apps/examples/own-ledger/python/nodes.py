@@ -1,4 +1,4 @@
-"""Calls a firm's nodes, and fails over between them. docs/learn/own-ledger.md#fail-over-to-a-second-node explains it.
+"""Calls a firm's nodes, and fails over between them. docs/manual/own-ledger.md#fail-over-to-a-second-node explains it.
 
 Each node has a thread, and the threads take turns at one queue of requests. So a silent node blocks only its own thread.
 """

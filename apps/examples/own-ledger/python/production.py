@@ -1,4 +1,4 @@
-"""The ledger of ledger.py, with a name, a token, batches and compared hashes. docs/learn/production.md explains it.
+"""The ledger of ledger.py, with a name, a token, batches and compared hashes. docs/how-to/production.md explains it.
 
     production.py send LEDGER        submits the lines of standard input in batches, and prints their positions
     production.py key LEDGER-COPY    writes a copy's key, and prints its line for copies.txt

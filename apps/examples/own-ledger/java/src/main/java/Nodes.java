@@ -5,7 +5,7 @@ import org.openapitools.client.*;
 import org.openapitools.client.api.TransactionsApi;
 
 /**
- * Calls a firm's nodes, and fails over between them. docs/learn/own-ledger.md#fail-over-to-a-second-node explains it.
+ * Calls a firm's nodes, and fails over between them. docs/manual/own-ledger.md#fail-over-to-a-second-node explains it.
  *
  * <p>Each node has a thread, and the threads take turns at one queue of requests. So a silent node blocks only its own
  * thread.
