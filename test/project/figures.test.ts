@@ -29,11 +29,11 @@ for (const part of [...SWEEPS, 'distance', 'protocols'])
         readFileSync(join(directory, file), 'utf8'),
         `to redraw ${file}: npm run bench -- --draw --results docs/bench`,
       );
-    t.match(read(part === 'protocols' ? 'docs/protocols/comparison.md' : 'README.md'), `/bench/${part}.svg)`);
-    // The page describes the machine of the sweeps, and quotes nothing of the other parts.
-    const isSweep = SWEEPS.some((sweep) => sweep === part);
-    const quoted = isSweep ? `revision ${JSON.parse(saved).revision}` : `(../bench/${part}.txt)`;
-    t.match(read('docs/explain/benchmarks.md'), quoted);
+    const benchmarks = read('docs/explain/benchmarks.md');
+    t.match(part === 'protocols' ? read('docs/protocols/comparison.md') : benchmarks, `/bench/${part}.svg)`);
+    t.match(benchmarks, `(../bench/${part}.txt)`);
+    // The table of the protocols names its own revision.
+    if (part !== 'protocols') t.match(benchmarks, `revision ${JSON.parse(saved).revision}`);
   });
 
 t.test('the saved results support what docs/protocols/comparison.md says about its figure', async (t) => {
