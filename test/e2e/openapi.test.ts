@@ -75,7 +75,7 @@ t.test('a network through two epochs', async (t) => {
 
   t.equal((await ask('/v1/log/checkpoint')).status, 404);
   await served('/v1/query/count');
-  t.match(await order(Buffer.from('bad')), { error: { code: 'app-refused' } });
+  await eventually('node-0 refuses it', async () => (await order(Buffer.from('bad'))).error?.code === 'app-refused');
   for (const path of ['query/count', 'results/1', 'statements/1'])
     t.match((await described(`${net.api('node-1')}/v1/${path}`)).body, { error: { code: 'app-absent' } });
   await eventually(
