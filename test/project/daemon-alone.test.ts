@@ -1,5 +1,5 @@
 // The daemon builds and runs in a copy of the tree that has neither apps/ nor lab/.
-// Suite: long.
+// Suite: wide.
 
 import { cpSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';

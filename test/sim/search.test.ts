@@ -73,7 +73,7 @@ function describeFinding(result: ReturnType<typeof playTask>): string {
 /** The bugs need no large network, so the test leaves out the attacks of the climb. */
 const isSmall = (task: SearchTask) => !('lies' in task) || (task.setting.n === 4 && task.setting.loadPercent === 0);
 
-for (const { name, patch, field, finding } of casesOf(BUGS, BUGS.slice(0, 3)))
+for (const { name, patch, field, finding } of casesOf(BUGS, BUGS.slice(0, 1)))
   t.test(`the search finds this bug: ${name}`, async (t) => {
     const dist = dirname(dirname(patchedBuild(testdir(t), '0.0.0', [patch])));
     const planted: { playTask: typeof playTask } = await import(

@@ -13,18 +13,18 @@ import { casesOf } from '../support/suite.ts';
 // The runs take minutes, and longer on a busy machine.
 t.setTimeout(0);
 
-/** Each landing runs the first third of the seeds, and a release runs the rest. */
-function seedsUpTo(last: number): number[] {
+/** Each landing runs the first `share` of the seeds, and a release runs the rest. */
+function seedsUpTo(last: number, share: number): number[] {
   const all = Array.from({ length: last }, (_, i) => i + 1);
-  return casesOf(all, all.slice(0, Math.ceil(last / 3)));
+  return casesOf(all, all.slice(0, Math.ceil(last * share)));
 }
 
 const SAFETY_MS = 60_000;
 const only = process.env.SEED === undefined ? null : Number(process.env.SEED);
-const PBFT_SEEDS = only === null ? seedsUpTo(Number(process.env.SEEDS ?? 24)) : [only];
+const PBFT_SEEDS = only === null ? seedsUpTo(Number(process.env.SEEDS ?? 24), 1 / 3) : [only];
 const count = PBFT_SEEDS.length;
 /** For each crash-fault protocol. */
-const FAMILY_SEEDS = seedsUpTo(Number(process.env.FAMILY_SEEDS ?? 30));
+const FAMILY_SEEDS = seedsUpTo(Number(process.env.FAMILY_SEEDS ?? 30), 1 / 5);
 /** Many short runs, because each run draws its own faults. */
 const FAMILY_MS = 10_000;
 const jobs = Number(process.env.SEED_JOBS ?? availableParallelism());

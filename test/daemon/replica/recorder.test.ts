@@ -1,6 +1,6 @@
 // The flight recorder (daemon/replica/recorder.ts) and `synod node replay`: the ring and its bounds, disks that fill
 // and fail, files that are torn, damaged or changed, and a real replica under load that is killed.
-// Suite: long.
+// Suite: wide.
 
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
