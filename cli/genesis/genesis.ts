@@ -325,7 +325,7 @@ function collectIssuers(
   if (issuers.length > ISSUERS_MAX)
     throw usageError(
       `these are ${issuers.length} issuers, and a chain has at most ${ISSUERS_MAX}`,
-      'Let several parties name the same issuer, as docs/manual/access.md describes.',
+      'Let several parties name the same issuer, as docs/reference/access-control.md describes.',
     );
   return issuers.length === 0 ? undefined : issuers;
 }

@@ -336,7 +336,7 @@ function setIssuers(issuers: Bytes[]): Change {
   if (issuers.length <= ISSUERS_MAX) return { change: 'set-issuers', issuers };
   throw usageError(
     `a chain has at most ${ISSUERS_MAX} issuers`,
-    'Let several parties share an issuer, as docs/manual/access.md describes.',
+    'Let several parties share an issuer, as docs/reference/access-control.md describes.',
   );
 }
 

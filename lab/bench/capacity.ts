@@ -1,5 +1,5 @@
 // The bench's part `capacity`: measures what the busiest of four replicas uses at fixed loads, in processor, memory,
-// disk and network. docs/how-to/size-a-host.md has the result.
+// disk and network. docs/explain/benchmarks.md has the result.
 //
 // Each figure is the highest among the replicas, so one row may combine several replicas. Rates come from two samples,
 // at the beginning and the end of a phase: of each replica's metrics, and of the size of its log's directory.
