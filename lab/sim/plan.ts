@@ -28,6 +28,7 @@ import {
 } from './faults/faults.ts';
 import { drawInsiderFaults } from './faults/insider/occasions.ts';
 import { drawSabotage } from './faults/sabotage.ts';
+import { isPinnedSeed } from './pinned-seeds.ts';
 import { Random, STREAM, seedOf } from './random.ts';
 import type { Habits } from './users/clients.ts';
 import { ISSUER_NAMES } from './users/issuers.ts';
@@ -147,15 +148,12 @@ export function drawPlan(options: PlanOptions): Plan {
   const sabotage = drawSabotage(new Random(seedOf(seed, STREAM.sabotage)), swarm);
   if (isByzantine(protocol)) faults.push(...drawInsiders(seed, swarm, [...plan.faults, ...faults]));
   const isSmall = faults.some(({ kind }) => kind === 'small-table');
-  // The versions of the rules differ only in what one operator may do alone (EPO-39).
-  const hasHostileOperator = faults.some(({ kind }) => kind === 'hostile-operator');
-  const hasNewRules = hasHostileOperator && new Random(seedOf(seed, STREAM.rules)).chance(0.5);
   const rulesChange = hasOperators ? drawRulesChange(new Random(seedOf(seed, STREAM.rulesChange)), ms) : [];
   const lossyLanes = hasOperators && isByzantine(protocol) ? drawLossyLanes(seed) : [];
   const lostQuorum = hasOperators ? drawLostQuorum(seed) : [];
   return {
     ...plan,
-    rules: hasNewRules ? thisBuild.rules : plan.rules,
+    rules: drawRules(seed, [...faults, ...rulesChange]),
     operators: hasOperators,
     issuers: isClosed ? ISSUER_NAMES.map((name) => toHex(keyPair(name).publicKey)) : undefined,
     parameters: { ...plan.parameters, ...(isSmall ? { validUntilHorizon: SHORT_HORIZON } : {}) },
@@ -164,6 +162,15 @@ export function drawPlan(options: PlanOptions): Plan {
     dawdling: isSmall ? null : plan.dawdling,
     faults: [...plan.faults, ...faults, ...sabotage, ...rulesChange, ...lossyLanes, ...lostQuorum],
   };
+}
+
+/** Returns the rules of the genesis document. The versions differ only in what one operator may do alone (EPO-39). */
+function drawRules(seed: number, faults: readonly Fault[]): number {
+  const hasHostileOperator = faults.some(({ kind }) => kind === 'hostile-operator');
+  if (hasHostileOperator && new Random(seedOf(seed, STREAM.rules)).chance(0.5)) return thisBuild.rules;
+
+  const activatesRules = faults.some((fault) => fault.kind === 'change' && fault.what === 'rules');
+  return activatesRules || isPinnedSeed(seed) ? RULES_MIN : thisBuild.rules;
 }
 
 function drawLossyLanes(seed: number): Fault[] {

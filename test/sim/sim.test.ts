@@ -8,9 +8,9 @@ import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { projectPath } from '../../daemon/process/project-files.ts';
 import { CHECKS, CheckFailure, type CheckName } from '../../lab/sim/checks/checks.ts';
-import { brokenForEver } from '../../lab/sim/faults/faults.ts';
+import { brokenForEver, type Fault } from '../../lab/sim/faults/faults.ts';
 import { tryOldKeys } from '../../lab/sim/faults/old-keys.ts';
-import { drawPlan } from '../../lab/sim/plan.ts';
+import { drawPlan, type Plan } from '../../lab/sim/plan.ts';
 import { type SimulationOptions, simulate } from '../../lab/sim/run.ts';
 import { shrink } from '../../lab/sim/shrink.ts';
 import { checkProgress } from '../../lab/sim/trials/progress.ts';
@@ -24,6 +24,7 @@ import { voteSigningBytes } from '../../protocol/base/certificate.ts';
 import { protocols } from '../../protocol/base/modes.ts';
 import { byzantineQuorums } from '../../protocol/base/quorum.ts';
 import { asEpoch, asHash, asHeight, asReplicaId, asView, asWallTime } from '../../protocol/base/types.ts';
+import { RULES_MIN, thisBuild } from '../../protocol/base/versions.ts';
 import type { Decided } from '../../protocol/core.ts';
 import { EpochChain, firstSpan } from '../../protocol/verify/verify.ts';
 import { openLogStore } from '../../storage/log-store.ts';
@@ -90,6 +91,21 @@ t.test('real signatures and stand-ins', async (t) => {
   ).length;
   t.equal(count, 4);
   t.equal(simulate(life(5, { realSignatures: true, ms: 2_000 })).failure, null);
+});
+
+t.test('[VER-7] most new seeds begin with the newest rules, and the others activate them', async (t) => {
+  const plansFrom = (first: number) => Array.from({ length: 100 }, (_, offset) => drawPlan(life(first + offset)));
+  const hasFault = ({ faults }: Plan, test: (fault: Fault) => boolean) => faults.some(test);
+
+  const withOldRules = plansFrom(2_000_000_000).filter(({ rules }) => rules < thisBuild.rules);
+  t.ok(withOldRules.length > 10 && withOldRules.length < 40, `${withOldRules.length} of 100`);
+  t.ok(withOldRules.every((plan) => hasFault(plan, (fault) => fault.kind === 'change' && fault.what === 'rules')));
+
+  const pinned = plansFrom(1).filter((plan) => !hasFault(plan, ({ kind }) => kind === 'hostile-operator'));
+  t.ok(
+    pinned.every(({ rules }) => rules === RULES_MIN),
+    'pinned seeds keep their rules',
+  );
 });
 
 // ---- faults ---------------------------------------------------------------------------------------------------------
