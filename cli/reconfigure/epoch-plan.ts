@@ -21,7 +21,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../daemon/inspect/change.ts';
-import { LONE_LIMIT_REMEDY } from '../../daemon/inspect/reports/lone-operators.ts';
+import { LONE_LIMIT_REMEDY } from '../../daemon/inspect/reports/network-checks.ts';
 import { isAuxiliaryIn, isByzantine, type Protocol, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight, type Height, type Member } from '../../protocol/base/types.ts';
 import { countOwnEpochs, hasReachedLoneLimit } from '../../protocol/epoch/lone-changes.ts';
@@ -431,7 +431,7 @@ function auxiliaryWarnings(epoch: EpochDocument, successor: Successor): string[]
 /** [REC-35] [REC-37] */
 const CRASH_FAULT_RECOVERY_WARNINGS = [
   'a signed recovery can stop the network, also in a rehearsal: each member that sees it never votes in this epoch again',
-  'every node, observer, SDK and verifier must be upgraded to a release after 0.5.1: older ones refuse this recovery, and all later receipts, with `epoch-control`',
+  'every node, observer, SDK and verifier must be upgraded to release 0.6.0 or later, or it may refuse this recovery, and all later receipts, with `epoch-control`',
 ];
 
 function rulesWarnings(change: Change, f: number): string[] {

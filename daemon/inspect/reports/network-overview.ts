@@ -8,13 +8,11 @@
 
 import { equalBytes, toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
-import { commandLine } from '../../../protocol/base/command-line.ts';
 import { isAuxiliary, isByzantine, quorumsOf } from '../../../protocol/base/modes.ts';
 import { SeenSignatures, verifyCached } from '../../../protocol/base/signature-cache.ts';
 import type { Member, ReplicaId } from '../../../protocol/base/types.ts';
 import type { BlockHeader } from '../../../protocol/chain/block.ts';
 import type { Genesis } from '../../../protocol/chain/genesis.ts';
-import { isValidAddress } from '../../../protocol/epoch/address.ts';
 import { controlSigningBytes } from '../../../protocol/epoch/control.ts';
 import { epochMismatch } from '../../../protocol/epoch/successor.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';
@@ -27,18 +25,15 @@ import {
 } from '../../../protocol/verify/verify.ts';
 import { withOnlyFieldsOf } from '../answer-fields.ts';
 import { describeChange } from '../change.ts';
-import { DISK_WARNING_DAYS } from '../why/checks.ts';
 import { consensusToJson } from '../why/consensus.ts';
-import { describeDamage } from '../why/damage.ts';
 import { diagnose, isBetweenViews, isPeerResponsive } from '../why/diagnosis.ts';
 import type { FailureMargin } from '../why/margin.ts';
 import { median } from '../why/service.ts';
 import { vocabularyOfEpoch } from '../why/vocabulary.ts';
-import { createFormatter, formatDuration, joinNames, pluralize, replicaHeadline } from '../why/words.ts';
-import { latestWorkingSetOf } from './consensus-table.ts';
-import type { ChangeUnderWay, FeedEntry, Finding, MemberStatus } from './feed.ts';
+import { createFormatter, replicaHeadline } from '../why/words.ts';
+import type { ChangeUnderWay, FeedEntry, MemberStatus } from './feed.ts';
 import type { FeedRing } from './feed-ring.ts';
-import { loneOperatorWarnings } from './lone-operators.ts';
+import { runNetworkChecks } from './network-checks.ts';
 import type { SelfReport } from './self-report.ts';
 
 /** A waiting change appears in every overview, but its signatures are verified once. */
@@ -87,7 +82,7 @@ export function buildOverviewFacts(input: OverviewInput) {
       oldestMs: median(reports, ({ oldestMs }) => oldestMs ?? -1)?.oldestMs ?? null,
     },
     state: state ? { certified: state.certified, waitingMs } : null,
-    warnings: [...listWarnings(members, input), ...loneOperatorWarnings(input.epochs, document)],
+    warnings: runNetworkChecks({ document, members, reports }),
     changes: [...controls.values()]
       .map((bytes) => decodeControl(native.sha256, bytes))
       .flatMap((control) => ('refused' in control ? [] : (summarizePendingChange('mempool', control, document) ?? [])))
@@ -239,62 +234,4 @@ function selfReportedStatus(report: SelfReport, { members, protocol }: EpochDocu
       },
     }),
   };
-}
-
-/** A disk that has lost data once deserves a look, so a healed part is shown for a day. */
-const HEALED_WARNING_MS = 86_400_000;
-
-function* listWarnings(statuses: readonly MemberStatus[], { reports, document }: OverviewInput): Generator<Finding> {
-  for (const [id, { name, diskLow, clockOffMs }] of statuses.entries()) {
-    const own = reports.find(({ explanation }) => explanation.self === id && explanation.peers.length > 0);
-    const days = own?.disk?.daysToFull ?? Number.POSITIVE_INFINITY;
-    const outlook = diskLow ? 'is nearly full' : `will be full within ${pluralize(days, 'day')} at this rate`;
-    if (diskLow || days <= DISK_WARNING_DAYS)
-      yield { code: 'disk', who: [name], words: `the disk of ${name} ${outlook}` };
-
-    for (const damage of own?.damage ?? [])
-      if (damage.isHealed && (own?.wallClock ?? 0) - damage.at < HEALED_WARNING_MS)
-        yield { code: 'healed', who: [name], words: describeDamage(damage, name) };
-
-    const off = Math.abs(clockOffMs ?? 0);
-    const allowed = own?.explanation.clock?.driftMsMax ?? 0;
-    if (off > allowed / 2)
-      yield {
-        code: 'clock',
-        who: [name],
-        words: `the clock of ${name} is ${formatDuration(off)} off, and the limit is ${formatDuration(allowed)}`,
-      };
-  }
-
-  // [WHY-29] A working set acknowledges a block when all its members have it.
-  const working = latestWorkingSetOf(statuses.map(({ own }) => own?.consensus))?.members ?? [];
-  if (working.length === 1) {
-    const others = statuses.filter(({ name, isAuxiliary }) => !isAuxiliary && name !== working[0]);
-    const mains = joinNames(
-      others.map(({ name }) => name),
-      'or',
-    );
-    const words = `acknowledged blocks lie on one disk: the working set is ${working[0]} alone; if that disk is lost before ${mains} is back in the set, they are lost too`;
-    yield { code: 'one-disk', who: [...working], words };
-  }
-
-  // [EPO-40] This warning follows from the epoch, so no report can cause or hide it.
-  for (const { name, address } of document.members) {
-    if (address === undefined || isValidAddress(address)) continue;
-    const problem = `the address of ${name}, ${address}, is not a valid URL, and counts as no address`;
-    const remedy = commandLine`its operator can correct it with \`synod change member address ${name} URL\``;
-    yield { code: 'address-invalid', who: [name], words: `${problem}: ${remedy}` };
-  }
-
-  const versions = new Set(statuses.flatMap(({ version }) => version ?? []));
-  if (versions.size > 1)
-    yield { code: 'versions', who: [], words: `the members run different versions: ${[...versions].join(', ')}` };
-
-  const { need, operators } = signaturesNeeded(document);
-  if (need >= operators)
-    yield {
-      code: 'keys',
-      who: [],
-      words: `a change of members needs ${pluralize(need, 'operator key')} and ${operators} exist, so none may be lost`,
-    };
 }

@@ -33,7 +33,7 @@ const DAY_MS = 24 * HOUR_MS;
 
 /** A failure becomes an outage after this time, or after the overdue time if that is longer. */
 const OUTAGE_MS = 10_000;
-export const DISK_WARNING_DAYS = 14;
+const DISK_WARNING_DAYS = 14;
 /** The node counts the restarts of its application, and its view changes, over these times. */
 export const RECENT_MS = { appRestarts: 10 * MINUTE_MS, viewChanges: 15 * MINUTE_MS };
 /** A daily backup may fail once. */

@@ -19,7 +19,7 @@ const STATES = {
 
 const LATE_MS = 1000;
 
-/** A row is hidden if its value is false or null. The card "Early warnings" warns of disks and clocks. */
+/** A row is hidden if its value is false or null. */
 const ROWS: Record<string, (member: MemberStatus, overview: NetworkOverview) => string | number | false | null> = {
   Votes: ({ votes }) => votes !== null && votes.heard < votes.of / 2 && `${votes.heard} of ${votes.of}`,
   Height: ({ height, behindMs, state, isAuxiliary }, { head }) =>

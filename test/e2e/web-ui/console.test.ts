@@ -154,13 +154,13 @@ t.test('the console of a network', async (t) => {
     })),
     causes: [{ code: 'split', who: names, words: 'a split', since: null, by: [], isClaim: false, action: null }],
     accusations: [{ code: 'proven-faulty', who: ['node-1'], words }],
-    warnings: [{ code: 'disk', who: ['node-1'], words: 'the disk of node-1 is nearly full' }],
+    warnings: [{ code: 'healed', who: ['node-1'], words: 'node-1 has healed its log' }],
     changes: [{ from: 'file', epoch: 1, words: ['node-3 leaves'], signed: ['ann'], unsigned: ['bo'], need: 2 }],
   };
   const body = `data: ${JSON.stringify({ ...update, overview })}\n\n`;
   await page.route('**/v1/events', (route) => route.fulfill({ contentType: 'text/event-stream', body }));
   await shows('Accusations', words);
-  await shows('Early warnings', 'nearly full');
+  await shows('Early warnings', 'healed its log');
   await shows('Epoch 0', 'Signed by ann (1 of 2 needed). Not signed by bo.');
   await shows('node-0', /Head\s*aa/);
   await shows('node-0', /Oldest block\s*5\s*Disk full in\s*40 days/);
@@ -177,7 +177,7 @@ t.test('the console of a network', async (t) => {
   const renamed: NetworkOverview = {
     ...update.overview,
     members: update.overview.members.map((seat, id) => ({ ...seat, name: banks[id]!, state: 'voting' })),
-    warnings: banks.map((name) => ({ code: 'disk', who: [name], words: `${name} needs \`synod doctor\`` })),
+    warnings: banks.map((name) => ({ code: 'healed', who: [name], words: `${name} needs \`synod doctor\`` })),
   };
   const renamedBody = `data: ${JSON.stringify({ ...update, overview: renamed })}\n\n`;
   await page.route('**/v1/events', (route) => route.fulfill({ contentType: 'text/event-stream', body: renamedBody }));
