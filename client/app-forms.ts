@@ -1,4 +1,4 @@
-// The frozen names, limits and JSON forms with which the APIs speak of an application. Every node loads this file,
+// The names, limits and JSON forms with which the APIs speak of an application. Every node loads this file,
 // because every node documents those routes. ledger/ verifies the answers.
 //
 // [PRF-1] The JSON forms of certified answers: one strict form for each kind of proof about an application's state.

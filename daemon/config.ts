@@ -341,8 +341,6 @@ export interface NodeConfig extends Settings, Readonly<ReturnType<typeof dataPat
   readonly file: string;
   /** [APP-31] Set by `synod dev`: changed code runs at once. */
   readonly dev?: true;
-  /** The withdrawn settings that the file still has. */
-  readonly ignoredSettings: readonly string[];
   readonly nextKey: string | null;
   /** Null: the passphrase comes from SYNOD_PASSPHRASE, or the key is not encrypted. */
   readonly passphraseFile: string | null;
@@ -378,22 +376,8 @@ export interface ConfigProblem {
   readonly problem: string;
 }
 
-/**
- * The paths of settings that were experimental and are gone, such as `limits.fooMax`.
- * A config that has started a node must go on starting it, so the node ignores these with a warning.
- */
-export const WITHDRAWN_SETTINGS: readonly string[] = [];
-
-/** Deletes the setting with this path from a config's JSON. Returns false if the JSON lacks it. */
-function deleteSetting(json: unknown, path: string): boolean {
-  const names = path.split('.');
-  const last = names.pop()!;
-  const parent = Object(names.reduce((value, name) => Object(value)[name], json));
-  return Object.hasOwn(parent, last) && delete parent[last];
-}
-
 /** Returns the config in this file, or its first problem. With `text`, checks that content, and reads no file. */
-export function loadConfig(file: string, text?: string, withdrawn = WITHDRAWN_SETTINGS): NodeConfig | ConfigProblem {
+export function loadConfig(file: string, text?: string): NodeConfig | ConfigProblem {
   const absolutePath = resolve(file);
   const refuse = (field: string, problem: string): ConfigProblem => ({
     refused: 'config-invalid',
@@ -412,7 +396,6 @@ export function loadConfig(file: string, text?: string, withdrawn = WITHDRAWN_SE
     return refuse('(file)', problemOf(error));
   }
 
-  const ignoredSettings = withdrawn.filter((path) => deleteSetting(json, path));
   const parsed = configSchema.safeParse(json);
   if (!parsed.success) return refuse(...describeFirstIssue(parsed.error));
   const { $schema, genesis, key, nextKey, passphraseFile, dataDir, peers, sources, member, http, ...rest } =
@@ -432,7 +415,6 @@ export function loadConfig(file: string, text?: string, withdrawn = WITHDRAWN_SE
       ? { ...http, tls: { certFile: resolvePath(http.tls.certFile), keyFile: resolvePath(http.tls.keyFile) } }
       : http,
     file: absolutePath,
-    ignoredSettings,
     member,
     genesis: resolvePath(genesis),
     key: resolvePath(isOldKeyDeleted ? nextKey : key),

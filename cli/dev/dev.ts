@@ -109,7 +109,7 @@ const define = () =>
     .option(
       '--json',
       'when every replica serves, print one line of JSON with the addresses, process ids and token, and print the ' +
-        'logs to standard error (experimental; docs/how-to/test-a-ledger.md)',
+        'logs to standard error (docs/how-to/test-a-ledger.md)',
     )
     .option('--with-parent', 'stop when standard input ends, so that the network never outlives a test')
     .addHelpText(

@@ -2,7 +2,6 @@
 
 /// <reference lib="esnext.disposable" preserve="true" />
 
-/** @experimental */
 export interface StartNetworkOptions {
   /** The number of members. Default: the minimum, which is 4 for `pbft`, and 3 for the other protocols. */
   readonly members?: number | undefined;
@@ -22,7 +21,6 @@ export interface StartNetworkOptions {
   readonly timeoutMs?: number | undefined;
 }
 
-/** @experimental */
 export interface MemberFacts {
   readonly name: string;
   /** The HTTP API, without a slash at the end. */
@@ -37,10 +35,7 @@ export interface MemberFacts {
   readonly command: readonly string[];
 }
 
-/**
- * The line of `synod dev --json`.
- * @experimental
- */
+/** The line of `synod dev --json`. */
 export interface NetworkFacts {
   /** The network's folder, for the option `--network` of the commands. */
   readonly directory: string;
@@ -56,7 +51,6 @@ export interface NetworkFacts {
   readonly members: readonly MemberFacts[];
 }
 
-/** @experimental */
 export interface TestMember extends MemberFacts {
   /** The member's log, with one JSON object in each line. `stop()` removes the file. */
   readonly logFile: string;
@@ -73,7 +67,6 @@ export interface TestMember extends MemberFacts {
   restart(): Promise<void>;
 }
 
-/** @experimental */
 export interface TestNetwork extends NetworkFacts, AsyncDisposable {
   /** The bytes of the genesis document, as the SDK takes them. */
   readonly genesis: Uint8Array;

@@ -26,10 +26,7 @@ export type { MemberFacts, NetworkFacts, StartNetworkOptions, TestMember, TestNe
 const GENESIS_BYTES_MAX = 1 << 20;
 const STDERR_CHARS_MAX = 4_096;
 
-/**
- * The error of every call of `synod/testing`. Its message has the cause, the code and the remedy.
- * @experimental
- */
+/** The error of every call of `synod/testing`. Its message has the cause, the code and the remedy. */
 export class TestNetworkError extends Error {
   override readonly name: string = 'TestNetworkError';
   /** A code of docs/reference/errors.md. */
@@ -46,7 +43,6 @@ export class TestNetworkError extends Error {
 /**
  * Starts a new network on free ports and in a temporary folder. Resolves when every member serves.
  * @throws {@link TestNetworkError} after all processes and files of the failed start are gone
- * @experimental
  */
 export async function startNetwork(options: StartNetworkOptions = {}): Promise<TestNetwork> {
   requireJsonValues(options);

@@ -157,7 +157,6 @@ function formatIncidents({ incidentsFrom, incidents }: Awaited<ReturnType<typeof
 const NETWORK_STATUS: Record<ServiceCode, string> = {
   idle: 'a quorum works, and no known user sends requests',
   served: 'users are served',
-  lapsed: 'known users have stopped sending requests',
   slow: 'users are served slowly',
   partial: 'some users are not served',
   unknown: 'its health is unknown',

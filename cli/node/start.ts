@@ -143,7 +143,7 @@ export async function runNode(
 
   const recordLastError = (error: unknown) => {
     // Do not record the error of a second process, which says nothing about the running node. Also do not write into
-    // the folder of an earlier release.
+    // a folder whose genesis document is too old.
     if (!isLockedByOther(error) && errnoOf(error) !== 'genesis-older') saveLastError(config.file, error);
     return error;
   };
@@ -159,11 +159,6 @@ export async function runNode(
   const { logger, flush } = createLogger({ ...config.log, member: config.member });
   if (config.app !== undefined && withParent !== true)
     logger.warn('the application can read the key; outside development, run it with `synod app serve`');
-  for (const field of config.ignoredSettings)
-    logger.warn(
-      { code: 'setting-withdrawn', field },
-      'this experimental setting is withdrawn; remove it from the config',
-    );
 
   const flushAndExit = (code: number): never => {
     flush();

@@ -1,9 +1,6 @@
 // Submits a ledger's transactions by HTTP, and returns the fates that the answer proves.
 // The transactions of one moment share a request, because a browser has only six connections to a node.
 // They also share a page of outcomes, which is verified once. Each payment's file is then cut from that page.
-//
-// A node of release 0.4 refuses the parameter for shared proofs before it orders anything. The request is then repeated
-// without the parameter, and each proof in the answer counts as a page with one outcome.
 
 import * as z from 'zod/mini';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
@@ -33,8 +30,6 @@ const answerSchema = z.object({
     }),
   ),
 });
-/** After this time, a node that has refused shared proofs may have been upgraded. */
-const OLDER_NODE_MS = 600_000;
 /** An upper bound for the bytes that a bundle adds to each of its transactions. */
 const FRAMING_BYTES = 256;
 
@@ -49,8 +44,6 @@ export class SubmissionBatcher {
   readonly #epochs: EpochChain;
   /** The request that leaves in the next turn of the event loop. */
   #nextRequest: { node: NodeAddress; ms: number; all: Bytes[]; bytes: number; reply: Promise<Reply> } | undefined;
-  /** The time until which a node is not asked for shared proofs. */
-  readonly #noSharedProofsUntil = new WeakMap<NodeAddress, number>();
 
   constructor(epochs: EpochChain) {
     this.#epochs = epochs;
@@ -100,14 +93,8 @@ export class SubmissionBatcher {
 
     const query = `wait=outcome&receipts=none&epoch=${this.#epochs.last.epoch}&timeout=${Math.ceil(0.8 * ms) + 1}`;
     const body = all.length === 1 ? all[0] : JSON.stringify({ encoding: 'hex', transactions: all.map(toHex) });
-    const postWithQuery = (more: string) => callHttp(node, `/v1/transactions?${query}${more}`, signal, body);
-
-    const asksShared = all.length > 1 && performance.now() >= (this.#noSharedProofsUntil.get(node) ?? 0);
-    let text = await postWithQuery(asksShared ? '&proofs=shared' : '');
-    if (asksShared && typeof text !== 'string' && text.code === 'query-invalid') {
-      this.#noSharedProofsUntil.set(node, performance.now() + OLDER_NODE_MS);
-      text = await postWithQuery('');
-    }
+    const sharing = all.length > 1 ? '&proofs=shared' : '';
+    const text = await callHttp(node, `/v1/transactions?${query}${sharing}`, signal, body);
     if (typeof text !== 'string') return text;
 
     const { height = 0, proof, sharedProof } = tryParseJsonAs(answerSchema, text) ?? {};

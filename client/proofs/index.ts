@@ -1,5 +1,5 @@
 // The entry point `synod/verify`: `verifyProof` for a file of any kind, and nothing that it is built from.
-// Every export is frozen (docs/reference/compatibility.md), so the single steps of a check stay private.
+// Users' programs rely on every export (docs/reference/compatibility.md), so the single steps of a check stay private.
 // It loads nothing of networking or of the engine; test/project/tree.test.ts holds that.
 
 /**

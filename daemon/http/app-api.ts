@@ -1,5 +1,5 @@
 // The application, as far as the HTTP API needs it. This is a part of the port in node/hosting.ts.
-// The routes and their schemas are frozen, and every node documents them. So only their handlers are behind the port.
+// Every node documents the routes and their schemas. So only their handlers are behind the port.
 
 import type { pageAnswerSchema } from '../../client/app-forms.ts';
 import type { Bytes } from '../../crypto/bytes.ts';

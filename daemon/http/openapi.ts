@@ -4,7 +4,6 @@
 
 import { z } from 'zod';
 import { provisionalCodes } from '../gateway/finality.ts';
-import { experimentalMark } from '../inspect/experimental.ts';
 import { type ProblemCode, problems } from '../shared/problem-codes.ts';
 import type { Route } from './exchange.ts';
 import { parameterLocation, type RouteParameter } from './parameters.ts';
@@ -15,7 +14,6 @@ export interface Operation extends Pick<Route, 'role' | 'method' | 'path' | 'isF
   readonly id: string;
   readonly summary: string;
   readonly description?: string;
-  readonly isExperimental?: true;
   readonly parameters?: readonly RouteParameter[];
   /** The schemas of the request's body, by content type. */
   readonly body?: Readonly<Record<string, z.core.$ZodType>>;
@@ -32,7 +30,6 @@ const ABOUT = [
   'A small JSON interface to one replica.',
   "You need not trust the replica: blocks and receipts carry a quorum's signatures, which `synod verify` checks offline.",
   'Hashes, keys and signatures are lower-case hex, and answers may gain fields.',
-  'Anything with `x-stability: experimental` may change or go in the next release.',
   'Every error is `{"error": {"code", "message", "field"?}}`; codes never change their meaning, messages may.',
   'An unknown Host is answered with 421 (`host-unknown`), and a page of another site with 403 (`origin-refused`).',
 ].join(' ');
@@ -93,8 +90,6 @@ function buildComponentSchemas() {
       // An answer may gain fields, even if this version's verifier is strict.
       if (jsonSchema.additionalProperties === false && zodSchema !== schemas.submission)
         delete jsonSchema.additionalProperties;
-      // zod drops the mark of a field that refers to a marked schema.
-      if (z.globalRegistry.get(zodSchema)?.['x-stability']) jsonSchema['x-stability'] = 'experimental';
       if (jsonSchema.minimum === Number.MIN_SAFE_INTEGER) delete jsonSchema.minimum;
       // Without a format, generators choose 32 bits.
       const types = [jsonSchema.type].flat();
@@ -145,7 +140,6 @@ function toOpenapiOperation(operation: Operation, tag: string) {
     tags: [tag],
     summary,
     description,
-    ...(operation.isExperimental && experimentalMark(description)),
     parameters: parameters.map((parameter) => toOpenapiParameter(path, parameter)),
     requestBody: body && {
       required: true,
@@ -162,6 +156,5 @@ function toOpenapiParameter(path: string, parameter: RouteParameter) {
     min === undefined
       ? { type: 'string', enum: choices, default: choices?.[0], pattern: pattern?.source }
       : { type: 'integer', format: 'int64', minimum: min, maximum: max, default: fallback };
-  const mark = parameter.isExperimental && experimentalMark(about);
-  return { name, in: placement, required: placement === 'path', description: about, ...mark, schema };
+  return { name, in: placement, required: placement === 'path', description: about, schema };
 }

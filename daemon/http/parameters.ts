@@ -17,7 +17,6 @@ export interface RouteParameter {
   /** The allowed values. The first is the default. */
   readonly choices?: readonly [string, ...string[]];
   readonly pattern?: RegExp;
-  readonly isExperimental?: true;
 }
 
 export const parameters = {
@@ -86,13 +85,11 @@ export const parameters = {
   },
   below: {
     name: 'below',
-    isExperimental: true,
     min: 1,
     about: 'From the `location` of a search that has stopped early: the node searches downwards, below this height.',
   },
   resume: {
     name: 'resume',
-    isExperimental: true,
     min: 1,
     about:
       'From the `location` of a search that has stopped early: if the node lacks the block next to `above` or `below`, it goes on at this height.',

@@ -97,8 +97,6 @@ const positionProblems = [
   'position-invalid',
   'position-foreign',
   'position-pruned',
-  // Nodes of release 0.5.0 give this code instead of `block-pending`.
-  'block-not-found',
   'block-pending',
   'draining',
 ] as const;

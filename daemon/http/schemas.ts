@@ -20,7 +20,6 @@ import { HEADER_BYTES } from '../../protocol/chain/block.ts';
 import { NO_END } from '../../protocol/chain/grant.ts';
 import { offenceKinds } from '../../protocol/verify/conflict.ts';
 import { receiptSchema } from '../../protocol/verify/verify-receipt.ts';
-import { experimental } from '../inspect/experimental.ts';
 import { storageFields, VIEW_DESCRIPTION } from '../inspect/reports/feed.ts';
 import { actionCodes } from '../inspect/why/causes.ts';
 import { namedConsensusSchema } from '../inspect/why/consensus.ts';
@@ -51,15 +50,11 @@ export const member = named.extend({ publicKey: publicKey.optional() });
 
 /** The fields of an answer whose search has stopped early. */
 const incompleteSearch = {
-  searched: experimental(
-    z
-      .array(z.object({ from: count, to: count }))
-      .optional()
-      .describe('If a search has stopped early: the heights that this request has searched. Both ends are included.'),
-  ),
-  location: experimental(
-    text.optional().describe('If a search has stopped early: the path at which any node goes on with it.'),
-  ),
+  searched: z
+    .array(z.object({ from: count, to: count }))
+    .optional()
+    .describe('If a search has stopped early: the heights that this request has searched. Both ends are included.'),
+  location: text.optional().describe('If a search has stopped early: the path at which any node goes on with it.'),
 };
 
 export const error = z.object({
@@ -148,7 +143,7 @@ export const submitted = committed
     status: z
       .enum(['committed', 'accepted', 'pending'])
       .describe(
-        '`committed` comes with 200, and with the fields of the block. Only a node of an earlier release says `pending`, in place of the error `undecided`.',
+        '`committed` comes with 200, and with the fields of the block. Treat `pending` like the error `undecided`.',
       ),
     expiresAt: count
       .optional()
@@ -284,7 +279,7 @@ export const rules = z
   .object({ active: int.nullable(), statement: z.object({ publicKey, known: int.min(1), signature: hexOf(64) }) })
   .describe("The epoch's rules, null without its proof; and the node's signed statement of the highest that it knows.");
 
-export const consensus = experimental(namedConsensusSchema(named));
+export const consensus = namedConsensusSchema(named);
 
 export const status = z.object({
   node: z.object({
@@ -311,7 +306,7 @@ export const status = z.object({
   epoch: count,
   view: count.describe(VIEW_DESCRIPTION),
   primary: member.describe('The member to which the view belongs. Under Paxos and Raft, use `consensus.leader`.'),
-  consensus: experimental(consensus.optional()),
+  consensus: consensus.optional(),
   phase: explanation.phase,
   height: count,
   hash: hash.describe('Hash of the last decided block.'),
@@ -370,7 +365,7 @@ export const action = z.object({
   part: text.optional().describe('With `repair`: the damaged part.'),
   about: text.optional().describe('With `code`: why the application does not go on.'),
   transaction: hash.optional().describe('If `about` is `skip`: the transaction at which the application fails.'),
-  leaderIs: experimental(z.enum(['deciding', 'stuck']).optional().describe('With `look`, for a suspected leader.')),
+  leaderIs: z.enum(['deciding', 'stuck']).optional().describe('With `look`, for a suspected leader.'),
   words: text,
 });
 
@@ -455,7 +450,5 @@ export const ready = z.object({
   ready: z.boolean(),
   height: count,
   view: count,
-  health: experimental(
-    text.optional().describe("The health status for this node's own users. It does not change readiness."),
-  ),
+  health: text.optional().describe("The health status for this node's own users. It does not change readiness."),
 });

@@ -57,7 +57,6 @@ const WATCH_MS = 5_000;
 const TROUBLE_POLL_MS = 2_000;
 /** Longer than the usual time between two scrapes. */
 const SCRAPE_MS = 150_000;
-const CODES_IN_USE = serviceCodes.filter((code) => code !== 'lapsed');
 
 export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
   readonly meter: Meter;
@@ -243,7 +242,7 @@ export class Reporter {
       this.nodeCode = 'unknown';
     }
 
-    for (const code of CODES_IN_USE) meter.gauge('synod_service', Number(code === this.nodeCode), { code });
+    for (const code of serviceCodes) meter.gauge('synod_service', Number(code === this.nodeCode), { code });
     this.health.publish();
   }
 

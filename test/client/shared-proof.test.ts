@@ -1,4 +1,4 @@
-// The payments of one request share a proof: at a node of this release, at one of 0.4, and at a liar.
+// The payments of one request share a proof: at an honest node, and at a liar.
 
 import { once } from 'node:events';
 import { createServer } from 'node:http';
@@ -42,7 +42,7 @@ function answerText(wanted: object): string {
 async function payerAt(t: Test, answer: (isShared: boolean) => string) {
   const server = createServer((request, response) => {
     const text = request.method === 'POST' ? answer(request.url!.includes('proofs=shared')) : '{}';
-    response.writeHead(text.includes('"error"') ? 400 : 200).end(text);
+    response.end(text);
   }).listen(0, '127.0.0.1');
   t.teardown(() => server.close().closeAllConnections());
   await once(server, 'listening');
@@ -71,19 +71,11 @@ t.test('an answer without its receipts says why, and where they are', async (t) 
   });
 });
 
-t.test('a client gets the same fates from a node that refuses shared proofs, and asks that node once', async (t) => {
+t.test('a client cuts the file of each fate from the shared proof', async (t) => {
   const pay = await payerAt(t, (isShared) => answerText({ isShared }));
   const fates = await pay();
   const statuses = fates.map((fate, at) => verifyFateProof(Object(fate).proof, genesis, payments[at]).status);
   t.same(statuses, ['applied', 'refused', 'applied', 'applied']);
-
-  const requests: boolean[] = [];
-  const payAtOlder = await payerAt(t, (isShared) => {
-    requests.push(isShared);
-    return isShared ? '{"error":{"code":"query-invalid","message":"known here: wait"}}' : answerText({});
-  });
-  t.strictSame([await payAtOlder(), await payAtOlder()], [fates, fates]);
-  t.same(requests, [true, false, false]);
 });
 
 t.test('[OUT-2] a page with one changed outcome proves no fate', async (t) => {

@@ -58,14 +58,3 @@ t.test('the schema follows a config through backup and restore', async (t) => {
   const back = join(dir, 'back/config.json');
   t.ok(editorOf(back)(read(back)));
 });
-
-t.test('a withdrawn setting is ignored and named, and any other unknown field is still refused', async (t) => {
-  const withdrawn = ['turbo', 'limits.turboMax', 'http.tls.turbo'];
-  const load = (more: object) => loadConfig(file, JSON.stringify({ ...written, ...more }), withdrawn);
-  t.has(load({ limits: { turboMax: 3, clientsMax: 7 } }), {
-    limits: { clientsMax: 7 },
-    ignoredSettings: ['limits.turboMax'],
-  });
-  t.has(load({ turbo: null }), { ignoredSettings: ['turbo'] });
-  t.has(load({ turbo: true, limits: { turboMin: 1 } }), { refused: 'config-invalid', field: 'limits.turboMin' });
-});

@@ -1,4 +1,5 @@
 // This build continues the networks of every release, and reads their keys, backups and proofs.
+// The long suite takes the first release and the last two, and the release tests take the others.
 // The release tests also plant a change in each format, and see that it is noticed.
 // Suite: long, split.
 
@@ -6,15 +7,18 @@ import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { findFreePortRange } from '../../cli/shared/ports.ts';
+import { TokenStore } from '../../daemon/access/tokens.ts';
 import { patchedBuild } from '../support/hosts/builds.ts';
 import { EpochNet } from '../support/hosts/epoch-net.ts';
 import { shortFolder } from '../support/ledgers/programs.ts';
 import { synod } from '../support/program.ts';
-import { runsIn } from '../support/suite.ts';
+import { casesOf, runsIn } from '../support/suite.ts';
 import { testdir } from '../support/testdir.ts';
 import { membersIn, OFFLINE, PROOFS, PROTOCOLS, releases, unpack } from './releases.ts';
 
 t.setTimeout(0);
+
+const testedReleases = casesOf(releases(), [releases()[0]!, ...releases().slice(-2)]);
 
 const verifying = (file: string) => `verify ${file} --network net/genesis.json --epochs net.epochs --json`;
 
@@ -31,7 +35,7 @@ async function settle(net: EpochNet): Promise<void> {
   }
 }
 
-for (const release of runsIn('long') ? releases() : [])
+for (const release of testedReleases)
   for (const protocol of PROTOCOLS)
     t.test(`a network of ${release} goes on under ${protocol}`, async (t) => {
       const net = new EpochNet(t, join(unpack(release, testdir(t)), protocol));
@@ -53,15 +57,25 @@ for (const release of runsIn('long') ? releases() : [])
       for (const [name, { stdout }] of net.nodes) t.notMatch(stdout, /damaged/, `${name} has needed no healing`);
     });
 
-for (const release of runsIn('long') ? releases() : [])
+/** The backups of these releases hold no tokens. */
+const WITHOUT_TOKENS = ['0.4.0', '0.4.1', '0.5.0', '0.5.1'];
+
+for (const release of testedReleases)
   t.test(`[REC-40] [AUTH-15] a backup of ${release} restores, also with foreign files`, async (t) => {
     const cwd = join(unpack(release, testdir(t)), 'pbft');
     const run = (line: string) => synod(line.split(' '), { cwd });
     for (const folder of ['.', 'data/log', 'data/app']) writeFileSync(join(cwd, 'backup', folder, '.DS_Store'), 'x');
 
-    t.match(await run(OFFLINE.restore), { code: 0, stdout: /blocks 1 to \d+.*token import.*--none; the node is not/s });
+    t.match(await run(OFFLINE.restore), { code: 0, stdout: /blocks 1 to \d+.*token import/s });
     t.ok(existsSync(join(cwd, 'restored/data/tokens-lost')), 'the node waits for an import');
-    t.match(await run('node token import restored --from-backup ops'), { code: 2, stderr: /no token on hold/ });
+
+    const token = readFileSync(join(cwd, 'token'), 'utf8');
+    const authenticate = () => new TokenStore(join(cwd, 'restored/data')).authenticate(token);
+    t.equal(authenticate(), null, 'no token works before the import');
+    const imported = await run('node token import restored --from-backup old');
+    if (WITHOUT_TOKENS.includes(release)) t.match([imported.code, authenticate()], [2, null]);
+    else t.match([imported.code, authenticate()], [0, { name: 'old' }], imported.stderr);
+
     t.match(await run('node repair restored'), { stdout: /log: valid, blocks 1 to/ });
 
     writeFileSync(join(cwd, 'backup/data/log/000099.log'), 'x');

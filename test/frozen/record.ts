@@ -100,13 +100,12 @@ for (const protocol of PROTOCOLS) {
   await Promise.all(names.map(net.stop));
 }
 
-const { frozen, experimental } = await surfaceOf(root);
+const surface = await surfaceOf(root);
 for (const candidate of releases().filter((name) => name.includes('-')))
   rmSync(fixtureOf(candidate), { recursive: true });
 mkdirSync(fixtureOf(release), { recursive: true });
 execFileSync('tar', ['-czf', fixtureOf(release, 'networks.tar.gz'), '--numeric-owner', '-C', root, ...PROTOCOLS]);
-writeFileSync(fixtureOf(release, 'surface.json.gz'), gzipSync(JSON.stringify(frozen)));
-writeFileSync(fixtureOf(release, 'experimental.json.gz'), gzipSync(JSON.stringify(experimental)));
+writeFileSync(fixtureOf(release, 'surface.json.gz'), gzipSync(JSON.stringify(surface)));
 writeFileSync(
   fixtureOf(release, 'proofs.json.gz'),
   gzipSync(readFileSync(projectPath('docs/reference/proof-vectors.json'))),

@@ -1,11 +1,10 @@
 // The fixtures of past releases, which hold the promise of docs/reference/compatibility.md. record.ts writes them.
 //
-// Each folder has the release's `commit`, the record of its API and layouts (surface.ts), its published proofs, a list
-// of its experimental parts, and an archive of three stopped networks with their backups and proofs.
-// All keys in it are public.
+// Each folder has the release's `commit`, the record of its API and layouts (surface.ts), its published proofs, and an
+// archive of three stopped networks with their backups and proofs. All keys in it are public.
 
 import { execFileSync } from 'node:child_process';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { gunzipSync } from 'node:zlib';
 import { projectPath } from '../../daemon/process/project-files.ts';
 
@@ -16,12 +15,14 @@ export const fixtureOf = (release: string, file = ''): string =>
 export const releases = (): string[] =>
   readdirSync(fixtureOf('.')).sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
 
+/** The releases beside which this build runs, the oldest first. docs/manual/upgrade.md names them. */
+export const NEIGHBOURS = ['0.5.1', '0.5.2'] as const;
+
+/** The commit identifies a build. The version does not: the build of 0.5.2 calls itself 0.5.1. */
+export const commitOf = (release: string): string => readFileSync(fixtureOf(release, 'commit'), 'utf8').trim();
+
 export const recordOf = <Value>(release: string, name: string): Value =>
   JSON.parse(gunzipSync(readFileSync(fixtureOf(release, `${name}.json.gz`))).toString());
-
-/** Returns the paths of the things that were experimental in a release. Up to 0.5.1, nothing was. */
-export const experimentalIn = (release: string): string[] =>
-  existsSync(fixtureOf(release, 'experimental.json.gz')) ? recordOf(release, 'experimental') : [];
 
 export function unpack(release: string, folder: string): string {
   execFileSync('tar', ['-xzf', fixtureOf(release, 'networks.tar.gz'), '-C', folder, '--no-same-owner']);

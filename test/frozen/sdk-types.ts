@@ -37,16 +37,11 @@ const isForeign = (symbol: Declared): boolean => symbol.declarations.some(({ pat
 
 function isPublic(symbol: Declared, checker: Checker): boolean {
   if (/^(#|__|prototype$)/.test(symbol.name) || isForeign(symbol)) return false;
-  return symbol.getJsDocTags(checker).every(({ name }) => name !== 'internal' && name !== 'experimental');
+  return symbol.getJsDocTags(checker).every(({ name }) => name !== 'internal');
 }
 
 const targetOf = (exported: Declared, checker: Checker): Declared =>
   has(exported, SymbolFlags.Alias) ? checker.getAliasedSymbol(exported) : exported;
-
-const isExperimental = (exported: Declared, checker: Checker): boolean =>
-  targetOf(exported, checker)
-    .getJsDocTags(checker)
-    .some(({ name }) => name === 'experimental');
 
 function isRequired(parameter: Declared): boolean {
   const node = parameter.valueDeclaration?.resolve();
@@ -107,10 +102,8 @@ function alternativesOf(type: Type, place: Place): unknown[] {
   return [{ [symbol?.name ?? 'tuple']: { ...parts.map((each) => alternativesOf(each, inside)) } }];
 }
 
-/** Returns an export's meaning as a value, and as a type. A class has both. An experimental export has only its mark. */
+/** Returns an export's meaning as a value, and as a type. A class has both. */
 function exportOf(exported: Declared, checker: Checker) {
-  if (isExperimental(exported, checker)) return { 'x-stability': 'experimental' };
-
   const symbol = targetOf(exported, checker);
   const place = { checker, within: [], isInput: IMPLEMENTED.includes(exported.name) };
   return {

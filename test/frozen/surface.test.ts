@@ -1,54 +1,43 @@
-// This build keeps the API, the layouts and the proofs of every release. A failure here breaks somebody's network:
-// change the code, and never the fixture.
+// This build keeps the signed layouts and the proofs of every release, and the documented API of the previous one.
+// A failure here breaks somebody's network or program: change the code, and never the fixture.
+// If users gain by a change of the API, name the thing in backticks in the changelog's first section, with its upgrade
+// step.
 // Suite: long, every Node.
 
-import { writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { type ClientError, verifyProof } from '../../client/index.ts';
-import { configJsonSchema, WITHDRAWN_SETTINGS } from '../../daemon/config.ts';
-import { version } from '../../daemon/process/version.ts';
-import { rowsOf } from '../references/config.ts';
+import { projectPath } from '../../daemon/process/project-files.ts';
 import type { ProofVectors } from '../references/proof-vectors.ts';
 import { testdir } from '../support/testdir.ts';
-import { splitExperimental } from './experimental.ts';
-import { experimentalIn, recordOf, releases } from './releases.ts';
+import { recordOf, releases } from './releases.ts';
 import { typesOf } from './sdk-types.ts';
-import { breaksOf, surfaceOf } from './surface.ts';
+import { breaksOf, omitAnnounced, surfaceOf } from './surface.ts';
 
 t.setTimeout(0);
 
-const { frozen: surface, experimental } = await surfaceOf(testdir(t));
+const surface = await surfaceOf(testdir(t));
 const bytesOf = (hex: string) => Buffer.from(hex, 'hex');
 
-/** The fields and codes of the vote on users, by a name that stands beside them in a schema's object or list. */
-const REMOVED_BESIDE: Record<string, readonly string[]> = {
-  usualMs: ['users', 'unserved', 'habits'],
-  writeMs: ['answer', 'readers'],
-  part: ['answer'],
-  widen: ['answer', 'spread'],
-  throttled: ['readers-wait'],
-};
+const apiOf = ({ http, config, sdk }: typeof surface) => ({ http, config, sdk });
+const layoutsOf = ({ tags, frames, abci }: typeof surface) => ({ tags, frames, abci });
 
-function omitRemovedNames(_: string, value: unknown): unknown {
-  if (typeof value !== 'object' || value === null) return value;
+const [, newestChanges = ''] = readFileSync(projectPath('CHANGELOG.md'), 'utf8').split(/^## /m);
+/** The changelog's first section may belong to a release that is recorded already. */
+const previous = releases().findLast((release) => !newestChanges.startsWith(release))!;
 
-  const names: unknown[] = Array.isArray(value) ? value : Object.keys(value);
-  const removed = Object.entries(REMOVED_BESIDE).flatMap(([beside, gone]) => (names.includes(beside) ? gone : []));
-  if (Array.isArray(value)) return value.filter((name) => !removed.includes(name));
-  return Object.fromEntries(Object.entries(value).filter(([name]) => !removed.includes(name)));
-}
-
-/** Returns a release's record with the changes that the changelog names: those, a safer default, and keys in capitals. */
-function withAnnouncedChanges(record: { readonly config: unknown; readonly http: unknown }): unknown {
-  const config = JSON.parse(JSON.stringify(record.config).replaceAll('^[0-9a-f]{64}$', '^[0-9a-fA-F]{64}$'));
-  config.properties.retainBlocks.default = 'all';
-  return { ...record, config, http: JSON.parse(JSON.stringify(record.http), omitRemovedNames) };
-}
+t.test(`/v1, the config and the SDK are those of ${previous}, except for what the changelog names`, async (t) => {
+  const breaks = breaksOf(apiOf(recordOf(previous, 'surface')), apiOf(surface));
+  t.strictSame(
+    omitAnnounced(breaks, newestChanges).map((place) => place.join(' > ')),
+    [],
+  );
+});
 
 for (const release of releases()) {
-  t.test(`/v1, the config, the SDK, the layouts and the rules of ABCI are those of ${release}`, async (t) => {
-    t.strictSame(breaksOf(withAnnouncedChanges(recordOf(release, 'surface')), surface), []);
+  t.test(`the signed layouts and the rules of ABCI are those of ${release}`, async (t) => {
+    t.strictSame(breaksOf(layoutsOf(recordOf(release, 'surface')), layoutsOf(surface)), []);
   });
 
   t.test(`the proofs of ${release} have the same verdicts`, async (t) => {
@@ -65,46 +54,6 @@ for (const release of releases()) {
     }
   });
 }
-
-t.test('nothing is experimental in two releases', async (t) => {
-  // Until the version rises, a mark of the last release may stay.
-  const [own = ''] = version().split(/[-+]/);
-  const older = releases()
-    .filter((release) => !release.startsWith(own))
-    .flatMap(experimentalIn);
-  t.strictSame(
-    experimental.filter((path) => older.includes(path)),
-    [],
-    'remove the mark, or withdraw the thing',
-  );
-});
-
-t.test('a setting that was experimental still exists, or is listed as withdrawn', async (t) => {
-  const known = [...rowsOf(configJsonSchema()).map(([name]) => name!.slice(1, -1)), ...WITHDRAWN_SETTINGS];
-  const settings = releases()
-    .flatMap(experimentalIn)
-    .flatMap((path) => /^config\.(.*)/.exec(path)?.[1] ?? []);
-  t.strictSame(
-    settings.filter((name) => !known.includes(name)),
-    [],
-  );
-});
-
-t.test('the record leaves out what is experimental, and a frozen thing cannot get the mark', async (t) => {
-  t.notMatch(JSON.stringify(surface), 'x-stability');
-
-  const mark = '"x-stability":"experimental",';
-  for (const [start, path] of [
-    ['"retainMiB":{', 'config.retainMiB'],
-    ['"mayBeOrdered":{', 'http.components.schemas.Error.error.mayBeOrdered'],
-    ['"/v1/deliver":{"get":{', 'http.paths./v1/deliver.get'],
-    ['"name":"wait",', 'http.paths./v1/transactions.post.parameters.wait'],
-  ] as const) {
-    const marked = splitExperimental(JSON.parse(JSON.stringify(surface).replace(start, start + mark)));
-    t.strictSame(marked.experimental, [path]);
-    t.not(breaksOf(surface, marked.frozen).length, 0, path);
-  }
-});
 
 const LIBRARY = `
 type Height = number & { readonly brand: 'height' };
@@ -134,8 +83,6 @@ t.test("a change of the SDK's types is found if it breaks a user's program", asy
     ["'late'", "'late' | 'lost'; readonly time: number", false],
     ['Found', 'Entry', false],
     ['compact', 'shrink', false],
-    ['export class', '/** @experimental */\nexport class', true],
-    ['  async find', '  /** @experimental */\n  async find', true],
     ['secret: string', 'secret: unknown, more: number', false],
   ] as const;
   const folder = testdir(t);
@@ -167,4 +114,13 @@ t.test('a planted change is found, and an addition is allowed', async (t) => {
   t.ok(breaks('"required":[', '"required":["more",'));
   t.ok(breaks('"parameters":[', '"parameters":[{"name":"more","required":true},'));
   t.notOk(breaks('"properties":{', '"properties":{"more":{},'));
+});
+
+t.test('a change is accepted only if the changelog names the changed thing itself', async (t) => {
+  const old = { service: { users: { type: 'array' }, code: { enum: ['idle', 'lost'] }, ms: { default: 1 } } };
+  const now = { service: { code: { enum: ['idle'] }, ms: { default: 2 } } };
+  const countUnannounced = (text: string) => omitAnnounced(breaksOf(old, now), text).length;
+
+  t.equal(countUnannounced('`service.users` and `lost` are gone, and `ms` is 2.'), 0);
+  t.equal(countUnannounced('`service` has no users, and `code` is never lost; `ms` has a new `default`.'), 2);
 });

@@ -1,4 +1,4 @@
-// The record of a build's API and signed layouts, and the comparison of two records. A later build may only add.
+// The record of a build's API and signed layouts, and the comparison of two records.
 
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
@@ -14,7 +14,6 @@ import { encodeFrame } from '../../protocol/wire/codec.ts';
 import { sources } from '../support/sources.ts';
 import { filled, frameOf } from '../support/wire/fixtures.ts';
 import { samples } from '../support/wire/samples.ts';
-import { splitExperimental } from './experimental.ts';
 import { typesOf } from './sdk-types.ts';
 
 const read = (path: string) => readFileSync(projectPath(path), 'utf8');
@@ -79,7 +78,7 @@ async function abciBlocks(directory: string): Promise<string[]> {
 }
 
 /**
- * Returns the frozen record, and the paths of the experimental things that it leaves out.
+ * Returns the record of this build.
  * @param scratch an empty folder
  */
 export async function surfaceOf(scratch: string) {
@@ -87,30 +86,62 @@ export async function surfaceOf(scratch: string) {
   const entries: Record<string, string> = {};
   for (const [name, path] of Object.entries<string>(JSON.parse(read('package.json')).exports))
     entries[name] = projectPath(path.replace(/^\.\/dist\/(.*)\.js$/, '$1.ts'));
-  return splitExperimental({
+  return {
     http: { paths, components },
     config: schemaIn('docs/reference/config.schema.json'),
     sdk: typesOf(entries),
     tags: sources.flatMap(({ text }) => text.match(/(?<=domainTag\(')[^']+/g) ?? []),
     frames: samples.map((message) => `${message.kind} ${toHex(encodeFrame(frameOf(message)))}`),
     abci: await abciBlocks(scratch),
-  });
+  };
 }
 
+/** The keys that lead to a place in a record. For a lost name or code of a list, the last key is that name. */
+export type Place = readonly string[];
+
 /** Returns the places at which `now` lacks or changes something of `old`, or demands something new. */
-export function breaksOf(old: unknown, now: unknown, path = ''): string[] {
-  if (typeof old !== 'object' || old === null || typeof now !== 'object' || now === null)
-    return old === now ? [] : [path];
-  if (Array.isArray(old) && Array.isArray(now)) {
-    if (old.length === 1 && now.length === 1) return breaksOf(old[0], now[0], path);
-    const lost = old.filter((each) => now.every((other) => breaksOf(each, other).length > 0));
-    return lost.map((each) => `${path}: ${JSON.stringify(each).slice(0, 60)}`);
-  }
+export function breaksOf(old: unknown, now: unknown, place: Place = []): Place[] {
+  if (!isObject(old) || !isObject(now)) return old === now ? [] : [place];
+  if (Array.isArray(old) && Array.isArray(now)) return old.flatMap((item) => breaksOfItem(item, now, place));
+
   const demanded = demandsOf(now).filter((name) => !demandsOf(old).includes(name));
   return [
-    ...demanded.map((name) => `${path} demands ${name}`),
-    ...Object.entries(old).flatMap(([key, value]) => breaksOf(value, Reflect.get(now, key), `${path}/${key}`)),
+    ...demanded.map((name) => [...place, 'required', name]),
+    ...Object.entries(old).flatMap(([key, value]) => breaksOf(value, Reflect.get(now, key), [...place, key])),
   ];
+}
+
+const isObject = (value: unknown): value is object => typeof value === 'object' && value !== null;
+
+/** The order of a list means nothing. So an item is compared with the most similar one of the new list. */
+function breaksOfItem(item: unknown, list: readonly unknown[], place: Place): Place[] {
+  if (!isObject(item)) return list.includes(item) ? [] : [[...place, String(item)]];
+
+  // The parameters of a route have names.
+  const { name } = item as { name?: unknown };
+  const isNamed = typeof name === 'string';
+  const ownPlace = isNamed ? [...place, name] : place;
+  const candidates = list.filter(isObject).filter((other) => !isNamed || Reflect.get(other, 'name') === name);
+
+  let fewest: Place[] | undefined;
+  for (const other of candidates) {
+    const breaks = breaksOf(item, other, ownPlace);
+    if (breaks.length === 0) return [];
+    if (fewest === undefined || breaks.length < fewest.length) fewest = breaks;
+  }
+  return fewest ?? [ownPlace];
+}
+
+/** The keys of a JSON Schema that describe a field, and are not its name. */
+const KEYWORDS =
+  /^(type|format|default|pattern|const|enum|(any|one|all)Of|items|schema|additionalProperties|\$ref|m(in|ax)(imum|Items|Length))$/;
+
+/** Returns the breaks whose field, code, route, setting or export the text does not name in backticks. */
+export function omitAnnounced(breaks: readonly Place[], text: string): Place[] {
+  // The span `service.users` names the field `users`.
+  const spans = [...text.matchAll(/`([^`\n]+)`/g)].map(([, span]) => span!);
+  const names = new Set(spans.flatMap((span) => [span, span.split('.').at(-1)]));
+  return breaks.filter((place) => !names.has(place.findLast((key) => !KEYWORDS.test(key))));
 }
 
 /** Returns the required fields of a JSON schema, or the required parameters of a route. */

@@ -178,6 +178,10 @@ t.test('the file outlasts a restart, and its failures stop nothing', async (t) =
   const after = await run(well);
   t.same([after.incidents, after.at], [before.incidents, before.at + 4000]);
   t.equal(Math.round(statSync(path).mtimeMs), after.at);
+
+  writeFileSync(path, JSON.stringify(before.incidents.map((each) => ({ ...each, service: 'lapsed' }))));
+  t.match((await run(well)).incidents, [{ service: 'idle' }], 'a stored code that is gone spoils no list');
+
   for (const damage of ['[{"began":', '[{"began":1}]', `[${' '.repeat(1 << 20)}]`]) {
     writeFileSync(path, damage);
     t.same((await run(well)).incidents, []);

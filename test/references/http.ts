@@ -3,7 +3,6 @@
 import type { Operation } from '../../daemon/http/openapi.ts';
 import type { RouteParameter } from '../../daemon/http/parameters.ts';
 import { openapiText, routeTable } from '../../daemon/http/routes.ts';
-import { splitExperimental } from '../frozen/experimental.ts';
 import { examplesOf } from './examples.ts';
 import { code, formatJson, page, sentences, table } from './markdown.ts';
 
@@ -14,7 +13,6 @@ function valuesOf({ choices, min, max, fallback }: RouteParameter): string {
 }
 
 const operations: readonly Operation[] = Object.values(routeTable).flat();
-const markOf = ({ isExperimental }: Operation | RouteParameter) => (isExperimental ? 'Experimental. ' : '');
 const titleOf = ({ method, path }: Operation) => code(`${method} ${path}`);
 
 /** Returns one row for each parameter, with the routes that take it. */
@@ -22,16 +20,8 @@ function parameterRows(): string[][] {
   const users = new Map<RouteParameter, string[]>();
   for (const { path, parameters = [] } of operations)
     for (const each of parameters) users.set(each, [...(users.get(each) ?? []), path.split('/')[2]!]);
-  return [...users].map(([each, paths]) => [
-    paths.join(', '),
-    code(each.name) + valuesOf(each),
-    markOf(each) + each.about,
-  ]);
+  return [...users].map(([each, paths]) => [paths.join(', '), code(each.name) + valuesOf(each), each.about]);
 }
-
-/** Returns names such as `Ready.health`, with the names of openapi.json. */
-const experimentalFields = (): string[] =>
-  splitExperimental(JSON.parse(openapiText()).components.schemas).experimental.filter((path) => path.includes('.'));
 
 export const httpPage = (): string =>
   page('HTTP API', '`daemon/http/routes.ts` and `test/references/examples.ts`', [
@@ -63,20 +53,11 @@ export const httpPage = (): string =>
     '## Routes',
     table(
       ['route', 'role', 'answer'],
-      operations.map((each) => [
-        titleOf(each),
-        each.role,
-        `${markOf(each)}${each.summary} ${each.description ?? ''}`.trim(),
-      ]),
+      operations.map((each) => [titleOf(each), each.role, `${each.summary} ${each.description ?? ''}`.trim()]),
     ),
     '## Parameters',
     'Of several words, the first is the default.\nAn unknown parameter is an error.',
     table(['route', 'parameter', 'meaning'], parameterRows()),
-    '## Experimental fields',
-    'These fields of answers [may change or go in the next release](compatibility.md#experimental).',
-    experimentalFields()
-      .map((path) => `- ${code(path)}`)
-      .join('\n') || 'There are none.',
     '## Examples',
     sentences(
       'The answers below were recorded from real networks of four replicas, and a test repeats every command. ' +

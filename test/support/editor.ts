@@ -8,5 +8,5 @@ import { Ajv } from 'ajv';
 export function editorOf(file: string): (config: unknown) => boolean {
   const { $schema } = JSON.parse(readFileSync(file, 'utf8'));
   const schema = JSON.parse(readFileSync(new URL($schema, pathToFileURL(file)), 'utf8'));
-  return new Ajv({ keywords: ['x-stability'], formats: { uri: URL.canParse } }).compile(schema);
+  return new Ajv({ formats: { uri: URL.canParse } }).compile(schema);
 }

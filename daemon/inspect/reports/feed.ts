@@ -7,7 +7,6 @@
 
 import { z } from 'zod';
 import type { JsonOf } from '../../../protocol/base/types.ts';
-import { experimental } from '../experimental.ts';
 import { actionCodes } from '../why/causes.ts';
 import { namedConsensusSchema } from '../why/consensus.ts';
 import { serviceCodes } from '../why/health-types.ts';
@@ -52,7 +51,7 @@ const app = z.object({
   culprit: text.optional().describe('The hash of the transaction at which the application keeps failing.'),
 });
 
-/** The figures of a node's storage, which `GET /v1/status` has too. Release 0.4 lacks them, so they are optional. */
+/** The figures of a node's storage, which `GET /v1/status` has too. */
 export const storageFields = {
   sealingBacklog: int.optional().describe('The number of old blocks that wait to move into segment files.'),
   diskDaysToFull: int
@@ -80,7 +79,7 @@ const member = z
         lowest: int.optional().describe('The oldest block that the member keeps. Above its height if it has none.'),
         ...storageFields,
         app: app.optional(),
-        consensus: experimental(namedConsensusSchema(text).optional()),
+        consensus: namedConsensusSchema(text).optional(),
       })
       .nullable()
       .describe("From the member's own report."),
@@ -96,20 +95,14 @@ const member = z
       .optional()
       .describe("From the member's own report, under PBFT."),
     view: int.nullable(),
-    isAuxiliary: experimental(
-      z.boolean().optional().describe('True for an auxiliary of Cheap Paxos, whose height stands still.'),
-    ),
+    isAuxiliary: z.boolean().optional().describe('True for an auxiliary of Cheap Paxos, whose height stands still.'),
     height: int.nullable(),
     hash: text.nullable(),
     behindMs: int.nullable().describe('For how long a higher block has been known. 0 at the head.'),
-    behindBlocks: experimental(
-      int
-        .nullable()
-        .optional()
-        .describe(
-          'Under Paxos and Raft: the decided blocks that the member lacks. 0 while it keeps up with the others.',
-        ),
-    ),
+    behindBlocks: int
+      .nullable()
+      .optional()
+      .describe('Under Paxos and Raft: the decided blocks that the member lacks. 0 while it keeps up with the others.'),
     heardMsAgo: int.nullable(),
     votes: z.object({ heard: int, of: int }).nullable().describe('Votes arrived for `heard` of `of` sampled blocks.'),
     version: text.nullable(),
@@ -140,17 +133,15 @@ export const networkOverviewSchema = z.object({
   headline: text.describe('The sentence of `synod why`.'),
   action: text.nullable(),
   service: service.describe('The health status for the users of the whole network.'),
-  node: experimental(
-    z
-      .object({
-        name: text,
-        code: z.enum(serviceCodes).describe("The health status for this node's own users."),
-        failingMs: int.describe('For how long a check that decides the status has failed.'),
-        checks: z.array(failingCheckSchema).describe('The checks that fail, the likeliest cause first.'),
-      })
-      .optional()
-      .describe("The health checker's own node, if it has one. Release 0.5 does not send this."),
-  ),
+  node: z
+    .object({
+      name: text,
+      code: z.enum(serviceCodes).describe("The health status for this node's own users."),
+      failingMs: int.describe('For how long a check that decides the status has failed.'),
+      checks: z.array(failingCheckSchema).describe('The checks that fail, the likeliest cause first.'),
+    })
+    .optional()
+    .describe("The health checker's own node, if it has one."),
   state: z
     .object({ certified: int.nullable(), waitingMs: int })
     .nullable()
@@ -167,7 +158,7 @@ export const networkOverviewSchema = z.object({
   waiting: z.object({ bundles: int, oldestMs: int.nullable() }).describe('The bundles in the mempool.'),
   accusations: findings.describe('Codes: proven-faulty, accused, false-report, disputed-report, fork.'),
   warnings: findings.describe(
-    'Early warnings. Codes: disk, clock, versions, keys, one-disk, proofs-swell, own-changes-limit, address-invalid.',
+    'Early warnings. Codes: healed, versions, keys, one-disk, proofs-swell, own-changes-limit, address-invalid.',
   ),
   changes: z.array(change),
 });
@@ -181,7 +172,7 @@ const entry = z.discriminatedUnion('type', [
     at,
     view: int,
     primary: text,
-    term: experimental(int.optional().describe('Under Raft.')),
+    term: int.optional().describe('Under Raft.'),
   }),
   z.object({ type: z.literal('epoch'), at, epoch: int }),
 ]);

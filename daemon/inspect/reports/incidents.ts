@@ -63,11 +63,17 @@ const incidentSchema = z.object({
   words: z.string().max(WORDS_MAX),
   service: z.enum(serviceCodes).nullable().describe('The worst health status. Null while the node did not run.'),
   waitedMs: count.describe('The longest wait.'),
-  unserved: count.describe('Always 0. Release 0.5 requires this field.'),
+  // Members of release 0.5 refuse a list without this field.
+  unserved: count.describe('Always 0.'),
+});
+
+/** A stored incident may have the code `lapsed`, which meant that no requests arrived. */
+const storedIncidentSchema = incidentSchema.extend({
+  service: z.preprocess((code) => (code === 'lapsed' ? 'idle' : code), incidentSchema.shape.service),
 });
 
 /** The list of one node, on disk and on the wire. `at` is that node's present time. */
-export const incidentListSchema = z.object({ at: time, incidents: z.array(incidentSchema).max(INCIDENTS_MAX) });
+export const incidentListSchema = z.object({ at: time, incidents: z.array(storedIncidentSchema).max(INCIDENTS_MAX) });
 
 const mergedIncidentSchema = incidentSchema.extend({
   isOpen: z.boolean(),
@@ -379,7 +385,6 @@ function joinIncidents(event: MergedIncident, part: MergedIncident): MergedIncid
 const USER_IMPACT: Record<ServiceCode, string> = {
   idle: 'a quorum worked, and no user sent requests',
   served: 'users were served',
-  lapsed: 'known users stopped sending requests',
   slow: 'service was slow',
   partial: 'some users were not served',
   unknown: 'it is unknown whether users were served',

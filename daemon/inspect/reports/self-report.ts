@@ -35,7 +35,6 @@ const schema = reportSchema.extend({
   version: z.string().regex(/^[\w.+-]{1,32}$/),
   disk: z.object({ freeBytes: count, daysToFull: count.nullable() }).nullable(),
   gaps: gapsSchema.optional(),
-  /** Release 0.4 sends neither of these two. */
   lowest: count.optional(),
   sealingBacklog: count.optional(),
   /** The members that an observer reaches. */

@@ -16,10 +16,10 @@ export const hasRecentSuccess = ({ lastSuccessMsAgo }: Activity): boolean =>
 
 /** Returns the last success at any of these nodes, and the later refusals, the commonest first. */
 export function combineActivity(nodes: readonly ServiceFigures[]): Activity {
-  const successMsAgo = Math.min(...nodes.flatMap(({ activity }) => activity?.lastSuccessMsAgo ?? []));
+  const successMsAgo = Math.min(...nodes.flatMap(({ activity }) => activity.lastSuccessMsAgo ?? []));
 
   const byCode = new Map<string, Activity['refusals'][number]>();
-  for (const refusal of nodes.flatMap(({ activity }) => activity?.refusals ?? [])) {
+  for (const refusal of nodes.flatMap(({ activity }) => activity.refusals)) {
     if (refusal.lastMsAgo > successMsAgo) continue;
 
     // A node counts from its own last success. If another node had a later one, only the last refusal surely followed.

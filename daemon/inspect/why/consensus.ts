@@ -64,7 +64,7 @@ export const namedConsensusSchema = <Member extends z.ZodType>(member: Member) =
         .nullable()
         .describe('How the last leader has stopped leading, as far as this member knows.'),
     })
-    .describe("A member's state under Paxos or Raft. Absent under PBFT, at an observer, and in release 0.5.");
+    .describe("A member's state under Paxos or Raft. Absent under PBFT, and at an observer.");
 
 export type NamedConsensus = JsonOf<ReturnType<typeof namedConsensusSchema<z.ZodString>>>;
 

@@ -9,17 +9,8 @@ import type { NetworkDiagnosis, PolledReplica } from './network.ts';
 import type { FailingCheck } from './node-health.ts';
 import type { Activity } from './service.ts';
 
-/** From the best to the worst. docs/reference/causes.md gives their meanings. Only release 0.4 sends `lapsed`. */
-export const serviceCodes = [
-  'idle',
-  'served',
-  'lapsed',
-  'slow',
-  'partial',
-  'unknown',
-  'uncertified',
-  'stopped',
-] as const;
+/** From the best to the worst. docs/reference/causes.md gives their meanings. */
+export const serviceCodes = ['idle', 'served', 'slow', 'partial', 'unknown', 'uncertified', 'stopped'] as const;
 export type ServiceCode = (typeof serviceCodes)[number];
 
 /** The input of a health status. */

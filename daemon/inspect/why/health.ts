@@ -73,7 +73,7 @@ export function assessHealth(input: HealthInput): HealthAssessment {
 /** Estimates the service of a core without a meter: one that is simulated or recorded. */
 function estimateServiceFigures({ at, mempool, waits }: Explanation): ServiceFigures {
   const waitingMs = mempool.bundles === 0 ? 0 : Math.max(0, ...waits.map(({ since }) => at - since));
-  return { waitingMs, quietMs: null, writeMs: 0, requests: [] };
+  return { waitingMs, quietMs: null, writeMs: 0, activity: { lastSuccessMsAgo: null, refusals: [] }, requests: [] };
 }
 
 /** Returns the sentence, and its colour. With a warning there is a cause, but no outage. */

@@ -34,7 +34,7 @@ export const serviceSchema = z.object({
   waitingMs: count.describe('The wait of the oldest submission that could be ordered.'),
   quietMs: count.nullable().describe('The time since a block with submissions was decided here.'),
   writeMs: count.describe('The longest synced write of the last seconds.'),
-  activity: activitySchema.optional().describe('Release 0.4 does not send this.'),
+  activity: activitySchema,
   requests: z.array(requestsSchema).max(requestKinds.length),
 });
 

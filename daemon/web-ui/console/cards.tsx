@@ -24,7 +24,6 @@ export function Card({ title, tone = 'good', children }: { title: string; tone?:
 const SERVICE: Record<NetworkOverview['service']['code'], string> = {
   idle: 'Idle',
   served: 'Served',
-  lapsed: 'Traffic has stopped',
   slow: 'Slow',
   partial: 'Partly served',
   unknown: 'Unknown',

@@ -146,12 +146,12 @@ t.test('reports of the old epoch are no outage while the new epoch begins', asyn
   t.same([1, NEW_EPOCH_MS, NEW_EPOCH_MS + 1].map(levelAt), ['well', 'well', 'stopped']);
 });
 
-t.test("the overview has each member's storage figures, and accepts a report of 0.4 without them", async (t) => {
+t.test("the overview has each member's storage figures, and accepts a report without them", async (t) => {
   const figures = { lowest: 2, sealingBacklog: 7, disk: { freeBytes: 1, daysToFull: 40 } };
   const answers = fx.members.map(({ id, name }) => {
     const explanation = { ...fx.calm(id), ...at() };
-    const older = { ...rest, controls: [], commits: [], explanation, certificate: encodeCertificate(proof()) };
-    const report = id === 0 ? { ...older, ...figures } : older;
+    const bare = { ...rest, controls: [], commits: [], explanation, certificate: encodeCertificate(proof()) };
+    const report = id === 0 ? { ...bare, ...figures } : bare;
     return [name, { problem: '', report: decodeReport(encodeReport(report)) }] as const;
   });
 

@@ -20,7 +20,7 @@ const { paths, components } = JSON.parse(openapiText(), (key, value) => {
 }) as { paths: Record<string, Record<string, Operation>>; components: object };
 const ajv = new Ajv2020({
   allErrors: true,
-  keywords: ['components', 'x-stability'],
+  keywords: ['components'],
   formats: { binary: true, byte: true, int64: true, double: true },
 });
 ajv.addSchema({ components }, 'api');
