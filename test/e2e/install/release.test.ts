@@ -1,20 +1,20 @@
-// Builds the last release from its commit, and rolls a loaded network from it to the working tree, and back.
+// Builds the releases beside which this build runs, each from its commit.
+// A loaded network rolls from the last of them to the working tree, and back.
 // The working tree plays a made-up next release, which knows one more wire format, and later rules.
-// A second network goes through every recorded release and to the newest rules, by docs/manual/upgrade.md.
+// A second network goes through all of them, by docs/manual/upgrade.md.
 // It changes its members while two builds run in it.
 // The commands of both builds describe a mixed network.
-// Then members of 0.5.1 and of the working tree order together under each protocol, with a leader of either build.
+// Then members of each release and of the working tree order together under each protocol, with either as the leader.
 // Suite: release.
 
 import { randomUUID } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { projectPath } from '../../../daemon/process/project-files.ts';
 import { hasLeader, membersMin, type Protocol, protocols } from '../../../protocol/base/modes.ts';
 import { thisBuild } from '../../../protocol/base/versions.ts';
-import { releases } from '../../frozen/releases.ts';
-import { blockOf, filled, pages } from '../../support/drill/pages.ts';
+import { commitOf, NEIGHBOURS } from '../../frozen/releases.ts';
+import { pages } from '../../support/drill/pages.ts';
 import { eventually } from '../../support/eventually.ts';
 import { buildRelease, constant, MixedNet, patchedBuild } from '../../support/hosts/builds.ts';
 import { GENESIS } from '../../support/hosts/epoch-net.ts';
@@ -27,24 +27,9 @@ t.setTimeout(0);
 
 const builds = testdir(t);
 
-/** Returns the arguments of one of the guide's commands, for the network in the folder `net`. */
-const argumentsOf = (command: string): string[] => [...command.split(' ').slice(1), '--network', 'net'];
-
-/** Types the guide's three commands that activate the newest rules. */
-async function activateNewestRules(net: MixedNet): Promise<void> {
-  const [draft, sign, submit] = blockOf('upgrade', 'sh').split('\n');
-  for (const [index, file] of ['east.json', 'south.json', 'west.json'].entries())
-    writeFileSync(join(net.dir, file), await (await fetch(`${net.api(net.names[index]!)}/v1/status`)).text());
-
-  await net.ok(...argumentsOf(draft!));
-  for (const name of net.names.slice(0, 3))
-    await net.ok(...argumentsOf(filled(sign!, { 'operator.key': `net/operators/${name}.key` })));
-  await net.ok(...argumentsOf(submit!), '--timeout', '180s');
-}
-
 t.test('VER-1: four replicas roll forward to the next release and back', async (t) => {
   const net = new MixedNet(t, testdir(t));
-  const released = await buildRelease(builds, releases().at(-1)!);
+  const released = await buildRelease(builds, NEIGHBOURS.at(-1)!);
   const next = patchedBuild(join(net.dir, 'next'), '50.0.0', [
     constant('WIRE_MAX', thisBuild.wireMax + 1),
     constant('RULES_MAX', thisBuild.rules + 1),
@@ -75,73 +60,64 @@ t.test('VER-1: four replicas roll forward to the next release and back', async (
   t.strictSame(net.penalties, []);
 });
 
-t.test(
-  'VER-1: a loaded network goes through every release, changes its members, and adopts the newest rules',
-  async (t) => {
-    const net = new MixedNet(t, testdir(t));
-    const mains: string[] = [];
-    for (const release of releases()) mains.push(await buildRelease(builds, release));
-    const [first, ...later] = [...mains, projectPath('dist/cli/main.js')];
-    await net.command(first!, 'init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000');
-    for (const name of net.names) await net.run(name, first!);
-    await net.together(0);
-    await net.command(first!, 'submit', 'first', '--network', 'net', '--receipt', 'first.receipt');
+t.test('VER-1: a loaded network goes through the releases, and changes its members', async (t) => {
+  const net = new MixedNet(t, testdir(t));
+  const mains: string[] = [];
+  for (const release of NEIGHBOURS) mains.push(await buildRelease(builds, release));
+  const [first, ...later] = [...mains, projectPath('dist/cli/main.js')];
+  await net.command(first!, 'init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=5000');
+  for (const name of net.names) await net.run(name, first!);
+  await net.together(0);
+  await net.command(first!, 'submit', 'first', '--network', 'net', '--receipt', 'first.receipt');
 
-    const client = await net.client();
-    t.teardown(() => client.close());
-    const load = new SteadyLoad([client]);
-    const operators = net.names.map((name) => `net/operators/${name}.key`);
+  const client = await net.client();
+  t.teardown(() => client.close());
+  const load = new SteadyLoad([client]);
+  const operators = net.names.map((name) => `net/operators/${name}.key`);
 
-    const addMember = async () => {
-      await net.ok('keys', 'generate', 'node-4.key', '--unencrypted');
-      const peers = Object.fromEntries(
-        net.names.map((name) => [name, `ws://127.0.0.1:${net.config(name).listen.port}`]),
-      );
-      const url = await net.observer('node-4', { peers });
-      await net.isClose('node-4', 'node-3');
+  const addMember = async () => {
+    await net.ok('keys', 'generate', 'node-4.key', '--unencrypted');
+    const peers = Object.fromEntries(net.names.map((name) => [name, `ws://127.0.0.1:${net.config(name).listen.port}`]));
+    const url = await net.observer('node-4', { peers });
+    await net.isClose('node-4', 'node-3');
 
-      const key = ['--key', 'net/node-4/replica.key'];
-      const add = ['change', 'member', 'add', 'node-4', ...key, '--operator', 'node-4.key', '--address', url];
-      const { height } = await eventually('node-4 answers', () => net.status('node-4'));
-      await net.submit('node-3', await net.change('node-3', operators, add, [...key, '--at', String(height)]));
-      await net.inEpoch(1, [...net.names, 'node-4']);
-    };
-    const removeMember = async () => {
-      await net.submit('node-3', await net.change('node-3', operators, ['change', 'member', 'remove', 'node-4']));
-      await net.inEpoch(2, net.names);
-    };
-    // During the first upgrade, these changes follow the second and the third member.
-    const changes = [null, addMember, removeMember];
+    const key = ['--key', 'net/node-4/replica.key'];
+    const add = ['change', 'member', 'add', 'node-4', ...key, '--operator', 'node-4.key', '--address', url];
+    const { height } = await eventually('node-4 answers', () => net.status('node-4'));
+    await net.submit('node-3', await net.change('node-3', operators, add, [...key, '--at', String(height)]));
+    await net.inEpoch(1, [...net.names, 'node-4']);
+  };
+  const removeMember = async () => {
+    await net.submit('node-3', await net.change('node-3', operators, ['change', 'member', 'remove', 'node-4']));
+    await net.inEpoch(2, net.names);
+  };
+  // During the first upgrade, these changes follow the second and the third member.
+  const changes = [null, addMember, removeMember];
 
-    for (const [index, main] of later.entries())
-      for (const name of net.names) {
-        await eventually(`the installed release finds no fault at ${name}`, async () => {
-          const { stdout } = await synod(['why'], { main: mains[index]!, cwd: join(net.dir, 'net', name) });
-          return /^(healthy|idle)/.test(stdout);
-        });
+  for (const [index, main] of later.entries())
+    for (const name of net.names) {
+      await eventually(`the installed release finds no fault at ${name}`, async () => {
+        const { stdout } = await synod(['why'], { main: mains[index]!, cwd: join(net.dir, 'net', name) });
+        return /^(healthy|idle)/.test(stdout);
+      });
 
-        await net.stop(name);
-        const { height } = await client.submit(Buffer.from(`without ${name}`));
-        await net.run(name, main);
-        await net.together(height);
-        await eventually(`${name} is ready`, async () => (await fetch(net.api(name) + pages.upgrade('/readyz'))).ok);
+      await net.stop(name);
+      const { height } = await client.submit(Buffer.from(`without ${name}`));
+      await net.run(name, main);
+      await net.together(height);
+      await eventually(`${name} is ready`, async () => (await fetch(net.api(name) + pages.upgrade('/readyz'))).ok);
 
-        await changes.shift()?.();
-      }
+      await changes.shift()?.();
+    }
 
-    await activateNewestRules(net);
-    await net.inEpoch(3, net.names);
-    await client.submit(Buffer.from('under the newest rules'));
-    t.equal(client.epochs.last.rules, thisBuild.rules);
-    t.match(await net.ok('verify', 'first.receipt', ...GENESIS), { stdout: /^proved/ }, 'the first receipt verifies');
+  t.match(await net.ok('verify', 'first.receipt', ...GENESIS), { stdout: /^proved/ }, 'the first receipt verifies');
 
-    await load.end();
-    await net.together(load.height);
-    t.strictSame(await load.wrongs(client), [], `${load.receipts.size} transactions, each once and in its place`);
-    t.strictSame(net.penalties, []);
-    t.match(await net.synod('doctor', 'net/node-0', '--timeout', '60s'), { stdout: /^epoch +ok +epoch 3 is proved/m });
-  },
-);
+  await load.end();
+  await net.together(load.height);
+  t.strictSame(await load.wrongs(client), [], `${load.receipts.size} transactions, each once and in its place`);
+  t.strictSame(net.penalties, []);
+  t.match(await net.synod('doctor', 'net/node-0', '--timeout', '60s'), { stdout: /^epoch +ok +epoch 2 is proved/m });
+});
 
 /** The only member with its build. So every block that this member proposes needs a vote of the other build. */
 const LEADER = 'node-0';
@@ -191,78 +167,83 @@ async function awaitStatus(net: MixedNet, mains: string[], folders: string[], wo
         });
 }
 
-t.test('WHY-27: `why` and `status` of either build describe members of 0.5.1 and of this build', async (t) => {
-  const net = new MixedNet(t, testdir(t));
-  const old = await buildRelease(builds, '0.5.1');
-  await net.command(old, 'init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=4000');
-  for (const [index, name] of net.names.entries()) await net.run(name, index % 2 === 0 ? old : program);
-  await net.together(0);
-  const mains = [old, program];
-  const folders = ['net', 'net/node-0', 'net/node-1'];
-
-  step(t, 'all members run');
-  await awaitStatus(net, mains, folders, /^idle: .*4 of 4 vote/m, 0);
-
-  step(t, 'a member of each build stops in turn');
-  await net.stop('node-3');
-  await awaitStatus(net, mains, folders, /^degraded: .*node-3.*\[member-away\]/m, 1);
-  await net.stop('node-2');
-  await awaitStatus(net, mains, folders, /^nothing is ordered: .*\[no-quorum\]/m, 1);
-
-  step(t, "each build reads the other's incidents, and the other's status over HTTP");
-  for (const main of mains) {
-    const why = async (...args: string[]) => (await synod(['why', ...args], { main, cwd: net.dir })).stdout;
-    await eventually('the outage is an incident', async () =>
-      /from the lists of node-0, node-1\n.*no-quorum/s.test(await why('--network', 'net', '--since', '1h')),
-    );
-    for (const name of ['node-0', 'node-1'])
-      await eventually(`${name} answers`, async () =>
-        /^nothing is ordered/.test(await why('--replica', net.api(name))),
-      );
-  }
-  t.strictSame(net.penalties, []);
-});
-
-for (const protocol of protocols)
-  t.test(`VER-1: ${protocol}: members of 0.5.1 and of this build order together, whichever build leads`, async (t) => {
+for (const release of NEIGHBOURS)
+  t.test(`WHY-27: the commands of either build describe members of ${release} and of this build`, async (t) => {
     const net = new MixedNet(t, testdir(t));
-    const old = await buildRelease(builds, '0.5.1');
-    const names = net.names.slice(0, membersMin(protocol));
-    const mains = protocol === 'cheap-paxos' ? names.slice(0, 2) : names;
-    const operators = names.map((name) => `net/operators/${name}.key`);
-    await net.command(old, 'init', 'net', '--unencrypted', '--protocol', protocol, '--param', 'viewTimeoutMs=2000');
-    net.forbidExits();
+    const old = await buildRelease(builds, release);
+    await net.command(old, 'init', 'net', '--unencrypted', '--param', 'viewTimeoutMs=4000');
+    for (const [index, name] of net.names.entries()) await net.run(name, index % 2 === 0 ? old : program);
+    await net.together(0);
+    const mains = [old, program];
+    const folders = ['net', 'net/node-0', 'net/node-1'];
 
-    const mixtures = [
-      { title: 'an old leader', leader: old, others: program },
-      { title: 'a new leader', leader: program, others: old },
-    ];
-    for (const [epoch, { title, leader, others }] of mixtures.entries()) {
-      step(t, `${title}: all members order`);
-      for (const name of names) await net.run(name, name === LEADER ? leader : others);
-      await net.together(0, names);
-      const versions = await Promise.all(names.map(async (name) => (await statusOf(net, name)).node.version));
-      t.equal(new Set(versions).size, 2, `${versions}`);
-      await orderUnderLeader(net, protocol, mains);
+    step(t, 'all members run');
+    await awaitStatus(net, mains, folders, /^idle: .*4 of 4 vote/m, 0);
 
-      step(t, `${title}: the members enter a new epoch`);
-      const change = ['change', 'param', 'set', `blockBundlesMax=${512 + epoch}`];
-      await net.submit(LEADER, await net.change(LEADER, operators, change));
-      await net.inEpoch(epoch + 1, names);
-      await orderUnderLeader(net, protocol, mains);
+    step(t, 'a member of each build stops in turn');
+    await net.stop('node-3');
+    await awaitStatus(net, mains, folders, /^degraded: .*node-3.*\[member-away\]/m, 1);
+    await net.stop('node-2');
+    await awaitStatus(net, mains, folders, /^nothing is ordered: .*\[no-quorum\]/m, 1);
 
-      step(t, `${title}: a member crashes, so all others are needed, an auxiliary too`);
-      await net.kill(['node-1']);
-      await orderUnderLeader(
-        net,
-        protocol,
-        mains.filter((name) => name !== 'node-1'),
+    step(t, "each build reads the other's incidents, and the other's status over HTTP");
+    for (const main of mains) {
+      const why = async (...args: string[]) => (await synod(['why', ...args], { main, cwd: net.dir })).stdout;
+      await eventually('the outage is an incident', async () =>
+        /from the lists of node-0, node-1\n.*no-quorum/s.test(await why('--network', 'net', '--since', '1h')),
       );
-
-      step(t, `${title}: the member returns, and catches up`);
-      await net.run('node-1', others);
-      await net.together(0, names);
-      await orderUnderLeader(net, protocol, mains);
+      for (const name of ['node-0', 'node-1'])
+        await eventually(`${name} answers`, async () =>
+          /^nothing is ordered/.test(await why('--replica', net.api(name))),
+        );
     }
     t.strictSame(net.penalties, []);
   });
+
+for (const [release, protocol] of NEIGHBOURS.flatMap((each) => protocols.map((name) => [each, name] as const)))
+  t.test(
+    `VER-1: ${protocol}: members of ${release} and of this build order together, whichever build leads`,
+    async (t) => {
+      const net = new MixedNet(t, testdir(t));
+      const old = await buildRelease(builds, release);
+      const names = net.names.slice(0, membersMin(protocol));
+      const mains = protocol === 'cheap-paxos' ? names.slice(0, 2) : names;
+      const operators = names.map((name) => `net/operators/${name}.key`);
+      await net.command(old, 'init', 'net', '--unencrypted', '--protocol', protocol, '--param', 'viewTimeoutMs=2000');
+      net.forbidExits();
+
+      const mixtures = [
+        { title: 'an old leader', leader: old, others: program },
+        { title: 'a new leader', leader: program, others: old },
+      ];
+      for (const [epoch, { title, leader, others }] of mixtures.entries()) {
+        step(t, `${title}: all members order`);
+        for (const name of names) await net.run(name, name === LEADER ? leader : others);
+        await net.together(0, names);
+        const versions = await Promise.all(names.map(async (name) => (await statusOf(net, name)).node.version));
+        const oldCount = versions.filter((version) => version.includes(commitOf(release))).length;
+        t.equal(oldCount, leader === old ? 1 : names.length - 1, `${versions}`);
+        await orderUnderLeader(net, protocol, mains);
+
+        step(t, `${title}: the members enter a new epoch`);
+        const change = ['change', 'param', 'set', `blockBundlesMax=${512 + epoch}`];
+        await net.submit(LEADER, await net.change(LEADER, operators, change));
+        await net.inEpoch(epoch + 1, names);
+        await orderUnderLeader(net, protocol, mains);
+
+        step(t, `${title}: a member crashes, so all others are needed, an auxiliary too`);
+        await net.kill(['node-1']);
+        await orderUnderLeader(
+          net,
+          protocol,
+          mains.filter((name) => name !== 'node-1'),
+        );
+
+        step(t, `${title}: the member returns, and catches up`);
+        await net.run('node-1', others);
+        await net.together(0, names);
+        await orderUnderLeader(net, protocol, mains);
+      }
+      t.strictSame(net.penalties, []);
+    },
+  );

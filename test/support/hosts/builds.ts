@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { type Client, connect } from '../../../client/index.ts';
 import { projectPath } from '../../../daemon/process/project-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
-import { fixtureOf } from '../../frozen/releases.ts';
+import { commitOf } from '../../frozen/releases.ts';
 import { eventually } from '../eventually.ts';
 import { Program, synod } from '../program.ts';
 import { EpochNet } from './epoch-net.ts';
@@ -47,7 +47,7 @@ export async function buildRelease(builds: string, release: string): Promise<str
   const main = join(folder, 'dist/cli/main.js');
   if (existsSync(main)) return main;
 
-  const commit = readFileSync(fixtureOf(release, 'commit'), 'utf8').trim();
+  const commit = commitOf(release);
   execFileSync('git', ['clone', '--quiet', '--no-checkout', projectPath('.'), folder]);
   execFileSync('git', ['checkout', '--quiet', commit], { cwd: folder });
   const { code, stdout, stderr } = await synod([], { main: join(folder, 'tools/setup.mjs') });
