@@ -367,7 +367,7 @@ export interface Admission {
  */
 export type ReadAnswer = { readonly id: number } & ({ readonly height: Height } | { readonly refused: ReadRefusal });
 
-/** Stable codes; docs/reference/causes.md says what each means. */
+/** Stable codes; docs/reference/errors.md says what each means. */
 export type ReadRefusal = 'reads-unsupported' | 'reads-full' | 'read-unconfirmed';
 
 export interface PeerRefusal {

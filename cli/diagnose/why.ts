@@ -75,7 +75,7 @@ const define = () =>
 The command asks all members for signed reports, and compares them. If your key may not read, or if you give only
 HTTP addresses, a node does that for you, and the command prints that node's answer.
 In a node's folder, the first line says whether that member or observer serves its own users.
-The codes in brackets and the JSON output are stable; docs/reference/causes.md describes them.
+The codes in brackets and the JSON output are stable; docs/reference/causes.md and health.md describe them.
 The exit code is 1 if there is a fault, or if the health is unknown.
 
 A subject is unknown, refused, expired, pooled, proposed, prepared, committed, decided or pruned.
@@ -263,7 +263,7 @@ function formatMemberDetails({ overview, answers, localNode }: HealthCheck): str
   ];
 }
 
-/** Returns the output of `--json`. Scripts depend on this form, which docs/reference/causes.md describes. */
+/** Returns the output of `--json`. Scripts depend on this form, which docs/reference/health.md describes. */
 function healthToJson({ overview, answers }: HealthCheck) {
   const { level, service, node, state, phase, headline, causes, members, mayFail, source, warnings } = overview;
   const names = members.map(({ name }) => name);

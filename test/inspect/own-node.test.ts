@@ -1,6 +1,5 @@
 // A node's status for its own users: the real meter, checks, monitor and incidents, in virtual time.
 
-import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { IncidentTracker } from '../../daemon/inspect/reports/incidents.ts';
 import { assessHealthAtNode } from '../../daemon/inspect/reports/own-node.ts';
@@ -9,7 +8,6 @@ import { holdingTimes, type NodeFacts } from '../../daemon/inspect/why/checks.ts
 import { assessHealth, healthStatusOf } from '../../daemon/inspect/why/health.ts';
 import type { Report } from '../../daemon/inspect/why/schema.ts';
 import type { RequestKind } from '../../daemon/inspect/why/service.ts';
-import { projectPath } from '../../daemon/process/project-files.ts';
 import { problems } from '../../daemon/shared/problem-codes.ts';
 import { createGrowthMeter, HealthMonitor } from '../../daemon/telemetry/health-monitor.ts';
 import { CALLERS, mustOperatorRepair } from '../../daemon/telemetry/own-users.ts';
@@ -448,17 +446,4 @@ t.test('[WHY-32] a fact that throws fails a check, and the other checks go on', 
 t.test('a growth meter forgets old growth, and outlasts a reset of its counter', async (t) => {
   const growthOf = createGrowthMeter(10);
   t.strictSame([growthOf(50, 0), growthOf(53, 1), growthOf(1, 5), growthOf(1, 12)], [0, 3, 4, 1]);
-});
-
-t.test('the reference has each check with its holding time', async (t) => {
-  const rows = readFileSync(projectPath('docs/reference/causes.md'), 'utf8').split('\n');
-  const toCell = (ms: number) => (ms % 60_000 ? `${ms / 1_000} s` : formatCell(ms / 60_000));
-  const formatCell = (minutes: number) => ({ 0: '0 s', 60: '1 h' })[minutes] ?? `${minutes} min`;
-  for (const [code, ms] of holdingTimes)
-    t.ok(
-      rows
-        .map((row) => row.split('|'))
-        .some(([, codes, time]) => codes?.includes(`\`${code}\``) && time?.trim() === toCell(ms)),
-      code,
-    );
 });

@@ -1,14 +1,12 @@
 // Tests how the reasons of failed connections reach a diagnosis.
 // daemon/transport/channels.test.ts finds them on real sockets.
 
-import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { classifyConnectionError, reasonCodes } from '../../daemon/inspect/why/connection-failures.ts';
 import { diagnose } from '../../daemon/inspect/why/diagnosis.ts';
 import { diagnoseNetwork, networkFormatter } from '../../daemon/inspect/why/network.ts';
 import { type Report, reportSchema } from '../../daemon/inspect/why/schema.ts';
 import { createFormatter, describeAction, describeCause } from '../../daemon/inspect/why/words.ts';
-import { projectPath } from '../../daemon/process/project-files.ts';
 import { asMillis, asReplicaId } from '../../protocol/base/types.ts';
 import * as fx from '../support/wire/fixtures.ts';
 
@@ -61,8 +59,6 @@ t.test('errors and close codes have their reasons', async (t) => {
     'peer: recovery-unknown': null,
   }))
     t.equal(classifyConnectionError(problem), code, problem);
-  const page = readFileSync(projectPath('docs/reference/causes.md'), 'utf8');
-  for (const code of reasonCodes) t.match(page, `\n| \`${code}\` | `);
 });
 
 t.test('an unknown reason is ignored, and a build holds no free text', async (t) => {

@@ -2,7 +2,6 @@
 // against HTTP APIs that lie, are slow, or are unreachable. why.test.ts creates the stalled states.
 // Suite: long.
 
-import { readFileSync } from 'node:fs';
 import { createServer, type Server } from 'node:http';
 import t from 'tap';
 import { toHex } from '../../crypto/bytes.ts';
@@ -32,7 +31,6 @@ import {
   replicaHeadline,
 } from '../../daemon/inspect/why/words.ts';
 import type { ReplicaPort } from '../../daemon/ports.ts';
-import { projectPath } from '../../daemon/process/project-files.ts';
 import type { Hash, Height, ReplicaId } from '../../protocol/base/types.ts';
 import { asHash, asHeight, asMillis, asReplicaId, asView } from '../../protocol/base/types.ts';
 import type { AdmissionCode } from '../../protocol/chain/bundle.ts';
@@ -493,8 +491,6 @@ t.test('each cause in words, and each has an action or none on purpose', async (
     ofOne.sort(),
     'openapi.json has them',
   );
-  const causes = readFileSync(projectPath('docs/reference/causes.md'), 'utf8');
-  for (const code of told) t.match(causes, new RegExp(`^\\| \`${code}\` +\\| `, 'm'), `${code} is documented`);
 });
 
 t.test('each action in words', async (t) => {
@@ -1049,7 +1045,7 @@ t.test(
     t.match(
       JSON.parse((await synod(['why', '--json', '--timeout', '60s', ...apis])).stdout),
       { healthy: true, state: 'idle', service: { code: 'idle' }, words, causes: [], action: null, margin },
-      'the fields that docs/reference/causes.md lists',
+      'the fields that docs/reference/health.md lists',
     );
   },
 );

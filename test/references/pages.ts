@@ -1,5 +1,6 @@
 // Every generated file, by its path in the repository.
 
+import { causesPage } from './causes.ts';
 import { commandsPage } from './commands.ts';
 import { configPage, configSchemaFile } from './config.ts';
 import { errorsPage } from './errors.ts';
@@ -9,6 +10,7 @@ import { proofVectorsFile } from './proof-vectors.ts';
 import { wirePage } from './wire.ts';
 
 export const pages: Readonly<Record<string, () => string | Promise<string>>> = {
+  'docs/reference/causes.md': causesPage,
   'docs/reference/config.md': configPage,
   'docs/reference/config.schema.json': configSchemaFile,
   'docs/reference/commands.md': commandsPage,

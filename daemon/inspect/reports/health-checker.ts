@@ -33,6 +33,10 @@ import type { Convictions } from './convictions.ts';
 import type { Finding } from './feed.ts';
 import type { SelfReport } from './self-report.ts';
 
+/** The causes that follow from the members' reports, or from their absence. */
+export type FindingCode = 'fork' | 'false-report' | 'disputed-report' | 'accused' | 'report-missing' | 'read-refused';
+export type ReportFinding<Code = FindingCode> = Finding & { readonly code: Code };
+
 /** Reports are made at different moments, so a shorter disagreement means nothing. */
 export const DISPUTE_MS = 1_250;
 const HASHES_MAX = 4_096;
@@ -54,7 +58,7 @@ export class HealthChecker {
   /** A proven lie stays on record. */
   readonly #lies = new Map<ReplicaId, string>();
   #disputedSince = new Map<ReplicaId, number>();
-  #fork: Finding | null = null;
+  #fork: ReportFinding | null = null;
 
   constructor(document: EpochDocument, convictions: Convictions, crypto: Crypto) {
     this.#signers = signersOf(document, crypto, new SeenSignatures(1_024));
@@ -73,7 +77,7 @@ export class HealthChecker {
     now: number,
     ageMs = 0,
     down: readonly ReplicaId[] = [],
-  ): { reports: SelfReport[]; findings: Finding[] } {
+  ): { reports: SelfReport[]; findings: ReportFinding[] } {
     const { epoch, members } = this.document;
     const current = [...all].filter(([, { explanation }]) => explanation.epoch === epoch);
     for (const [id, report] of current) {
@@ -86,7 +90,7 @@ export class HealthChecker {
 
     const unrefuted = current.filter(([id]) => !this.#lies.has(id));
     const findings = this.#fork === null ? [] : [this.#fork];
-    const addFinding = (code: string, id: ReplicaId, words: string) =>
+    const addFinding = (code: FindingCode, id: ReplicaId, words: string) =>
       findings.push({ code, who: [members[id]!.name], words: `${members[id]!.name} ${words}` });
     for (const [id, lie] of this.#lies) addFinding('false-report', id, `lies about its state: it ${lie}`);
 
@@ -112,7 +116,7 @@ export class HealthChecker {
   }
 
   /** Returns the accusations that no evidence proves: one finding for each group of accusers. */
-  #listUnprovenAccusations(reports: readonly SelfReport[], proven: readonly ReplicaId[]): Finding[] {
+  #listUnprovenAccusations(reports: readonly SelfReport[], proven: readonly ReplicaId[]): ReportFinding[] {
     const { members } = this.document;
     const groups = new Map<string, { readonly who: string[]; readonly accused: string[] }>();
     for (const { id, name } of members.filter((member) => !proven.includes(member.id))) {

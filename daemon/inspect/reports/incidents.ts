@@ -33,6 +33,9 @@ import { type ServiceCode, serviceCodes } from '../why/health-types.ts';
 import { formatDuration } from '../why/words.ts';
 import type { NetworkOverview } from './feed.ts';
 
+/** The codes that only an incident has. Any other incident has the code of its cause. */
+export type IncidentCode = 'not-running' | 'cause-unknown';
+
 export const INCIDENTS_MAX = 100;
 export const INCIDENT_AGE_MS_MAX = 7 * 86_400_000;
 /** A shorter trouble is no incident. Every start has one, while the node connects. */
@@ -158,12 +161,20 @@ export class IncidentTracker {
 
     const span = { began: Math.max(0, at - ms), ended: at };
     if (ms > GAP_MS) {
-      const cause = { code: 'not-running', who: [this.#name], words: `${this.#name} did not run` };
+      const cause = {
+        code: 'not-running' satisfies IncidentCode,
+        who: [this.#name],
+        words: `${this.#name} did not run`,
+      };
       this.#openOrExtendIncident({ ...span, level: 'warning', ...cause, service: null, waitedMs: 0, unserved: 0 }, ms);
     } else if (overview.level !== 'well') {
       const { level, headline, causes, service, state, node } = overview;
       const cause = causes.find(({ words }) => headline.includes(words));
-      const { code, who, words } = cause ?? { code: 'cause-unknown', who: [], words: 'the cause is unknown' };
+      const { code, who, words } = cause ?? {
+        code: 'cause-unknown' satisfies IncidentCode,
+        who: [],
+        words: 'the cause is unknown',
+      };
       const named = { code, who: who.slice(0, WHO_MAX), words: words.slice(0, WORDS_MAX) };
       const waits = [
         service.waitingMs,

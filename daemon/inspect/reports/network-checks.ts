@@ -36,7 +36,7 @@ interface NetworkFacts {
 
 type Findings = Omit<Finding, 'code'>[];
 
-const networkChecks = {
+export const networkChecks = {
   healed: findHealedDamage,
   'one-disk': findSingleDisk,
   'address-invalid': findInvalidAddresses,

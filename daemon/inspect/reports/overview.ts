@@ -51,7 +51,7 @@ import { Convictions } from './convictions.ts';
 import type { Finding, NetworkOverview } from './feed.ts';
 import { FeedRing } from './feed-ring.ts';
 import { HeadlineDebouncer } from './headline-debouncer.ts';
-import { HealthChecker } from './health-checker.ts';
+import { type FindingCode, HealthChecker, type ReportFinding } from './health-checker.ts';
 import { blockFeedEntry, buildOverviewFacts, viewFeedEntry } from './network-overview.ts';
 import { assessHealthAtNode } from './own-node.ts';
 import type { SelfReport } from './self-report.ts';
@@ -214,7 +214,7 @@ export class OverviewBuilder {
   #assessHealth(
     answers: Answers,
     reports: readonly SelfReport[],
-    findings: readonly Finding[],
+    findings: readonly ReportFinding[],
     liars: readonly ReplicaId[],
     now: number,
   ): HealthAssessment {
@@ -321,7 +321,7 @@ const isDown = ({ report, problem }: MemberAnswer): boolean =>
 const describeAnswerProblem = ({ report, problem }: MemberAnswer): string =>
   report ? `its report of epoch ${report.explanation.epoch} is ignored` : printable(problem);
 
-function missingReportFinding(name: string, answers: Answers): Finding {
+function missingReportFinding(name: string, answers: Answers): ReportFinding {
   const words = `${name} gives no signed report (${describeAnswerProblem(answers.get(name)!)}), although its peers receive its messages`;
   return { code: 'report-missing', who: [name], words };
 }
@@ -350,13 +350,16 @@ function observingMemberCause(name: string, { problem, repairProgress }: MemberA
   return findingToCause({ code: 'damaged', who: [name], words }, `at ${name}, ${remedyFor(part)}`);
 }
 
-function findingToCause(finding: Finding, remedy = remedyOf(finding)): DescribedCause {
+function findingToCause(
+  finding: ReportFinding<FindingCode | 'users-fail' | 'damaged'>,
+  remedy = remedyOf(finding),
+): DescribedCause {
   const { who, code } = finding;
   const action = { code: 'look', who, count: who.length, words: remedy } as const;
   return { ...finding, since: null, by: [], isClaim: code === 'accused', action };
 }
 
-function remedyOf({ code, who: [name] }: Finding): string {
+export function remedyOf({ code, who: [name] }: Finding): string {
   if (code === 'read-refused')
     return "run this in a member's folder as its user, with --passphrase-file if its node has never run; or give --key with a key that has a grant";
   if (code === 'fork') return 'stop the clients, and find the faulty members with `synod audit forks`';

@@ -22,7 +22,8 @@ import { type FailingCheck, type NodeHealth, toPrintableCheck } from '../why/nod
 import type { SelfReport } from './self-report.ts';
 
 /** The causes of a node that gives no report. */
-export const nodeDownCodes: readonly string[] = ['node-down', 'observer-down'];
+export const nodeDownCodes: readonly string[] = ['node-down', 'observer-down'] satisfies NodeDownCode[];
+export type NodeDownCode = 'node-down' | 'observer-down';
 
 export interface OwnNode {
   readonly name: string;
@@ -105,7 +106,7 @@ function healthWithoutReport({ name, members, problem }: OwnNode): NodeHealth {
           words: `it gives no report (${printable(problem)})`,
           remedy: `check the process, the port and the log of ${name}`,
         };
-  const code = members.includes(name) ? 'node-down' : 'observer-down';
+  const code: NodeDownCode = members.includes(name) ? 'node-down' : 'observer-down';
   const check = { code, ...finding, peers: [], effect: 'blocks' as const, isOfReplica: false, isAlerting: true };
   return { code: 'stopped', failingMs: 0, activity: { lastSuccessMsAgo: null, refusals: [] }, checks: [check] };
 }

@@ -11,7 +11,7 @@
 // The one list of failing checks feeds `why`, `status`, `doctor`, the console, the metrics, the log and the incidents.
 // The likeliest cause comes first: a check that blocks users, the reason of /readyz, the users' answer, the error of
 // the self-request, the replica's other causes (diagnosis.ts), and then the warnings. To add a warning, add an entry to
-// `warningChecks`, and a row to docs/reference/causes.md. The alert rules need no change.
+// `warningChecks`, and its meaning to test/references/causes.ts. The alert rules need no change.
 //
 // Example: the certificate expires. `certificate-unusable` fails at once, and the status is amber. The self-request
 // then fails too, and 10 s later the status is red. If a proxy that verifies nothing still serves an own user, the
@@ -119,7 +119,7 @@ const findCertificateWarning = (kind: string) => (facts: NodeFacts) =>
 export const CHECK_FAILED = 'check-failed';
 
 /** These checks can explain an outage, and so come first. */
-const blockingChecks: readonly Check[] = [
+export const blockingChecks = [
   { code: 'api-port-unavailable', find: ({ unboundPorts }) => unboundPorts?.find((port) => port.isForUsers) },
   { code: 'certificate-unusable', find: ({ certificate }) => certificate?.problem },
   {
@@ -128,9 +128,9 @@ const blockingChecks: readonly Check[] = [
     remedy:
       "ask an issuer to grant the node's key; the node's log has the command; without issuers, ask the members to add it to `clients`",
   },
-];
+] as const satisfies readonly Check[];
 
-const resultChecks: readonly Check[] = [
+export const resultChecks = [
   {
     code: 'users-fail',
     find: ({ users }) => users?.failing && (users.failing.expiry ?? describeFailingUsers(users.failing)),
@@ -142,10 +142,10 @@ const resultChecks: readonly Check[] = [
     find: ({ selfRequest: call }) => call?.isCrowded === false && `its call of its own HTTP API fails (${call.error})`,
     remedy: "read the node's log, and run `synod doctor`",
   },
-];
+] as const satisfies readonly Check[];
 
 /** These checks make the status amber. */
-const degradingChecks: readonly Check[] = [
+export const degradingChecks = [
   {
     code: 'timer-threw',
     // Nobody retries a timer, so its exception is a lasting loss.
@@ -165,10 +165,10 @@ const degradingChecks: readonly Check[] = [
     find: ({ name, unknown = [] }) => unknown.length > 0 && `${name} cannot check ${joinNames(unknown)}`,
     remedy: "read the error in the node's log",
   },
-];
+] as const satisfies readonly Check[];
 
 /** These checks announce a trouble, and leave the status green. So they do not hold up a rolling restart. */
-const warningChecks: readonly Check[] = [
+export const warningChecks = [
   {
     code: 'network-degraded',
     find: ({ network, report }) =>
@@ -299,9 +299,9 @@ const warningChecks: readonly Check[] = [
     remedy: 'run `synod backup --with-log`, or look at synod-backup.timer, and move the copy to another host',
     alertAfterMs: 0,
   },
-];
+] as const satisfies readonly Check[];
 
-const allChecks = [...blockingChecks, ...resultChecks, ...degradingChecks, ...warningChecks];
+const allChecks: readonly Check[] = [...blockingChecks, ...resultChecks, ...degradingChecks, ...warningChecks];
 
 /** The holding times of the replica's causes, unless they have the default. */
 const causeAlertAfterMs: Partial<Record<CauseCode, number>> = {

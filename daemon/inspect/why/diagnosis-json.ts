@@ -1,4 +1,4 @@
-// One replica's own diagnosis as JSON (docs/reference/causes.md), for the HTTP API and `synod why`. Each cause and
+// One replica's own diagnosis as JSON (docs/reference/health.md), for the HTTP API and `synod why`. Each cause and
 // action has its stable code for programs, and its sentence for people.
 //
 // The form shows what this one replica believes. Nothing in it is compared with other members' reports.

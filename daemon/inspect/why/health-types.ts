@@ -9,7 +9,7 @@ import type { NetworkDiagnosis, PolledReplica } from './network.ts';
 import type { FailingCheck } from './node-health.ts';
 import type { Activity } from './service.ts';
 
-/** From the best to the worst. docs/reference/causes.md gives their meanings. */
+/** From the best to the worst. docs/reference/health.md gives their meanings. */
 export const serviceCodes = ['idle', 'served', 'slow', 'partial', 'unknown', 'uncertified', 'stopped'] as const;
 export type ServiceCode = (typeof serviceCodes)[number];
 

@@ -64,7 +64,7 @@ export function computeFailureMargin(
 
 export const areVotesTracked = ({ peers }: Explanation): boolean => peers.some(({ votes }) => votes !== null);
 
-/** The JSON form (docs/reference/causes.md). */
+/** The JSON form (docs/reference/health.md). */
 export const marginToJson = <Name>({ voting, mayFail, members }: FailureMargin, nameOf: (id: ReplicaId) => Name) => ({
   voting: voting.map(nameOf),
   members,

@@ -182,7 +182,7 @@ function describeReason({ code, who, by, isConfirmed, builds }: Reason, formatte
   return isConfirmed ? words : `${words} (according to ${reporters})`;
 }
 
-const connectionRemedies: Record<ReasonCode, string> = {
+export const connectionRemedies: Record<ReasonCode, string> = {
   'unknown-recovery': 'compare the recovery with the published hash, and run `synod recover accept` at {any}',
   'wire-format': 'give {any} and the others versions that share a wire format (docs/manual/upgrade.md)',
   'other-chain': 'check the address of {any}, and compare the genesis documents',
