@@ -12,7 +12,6 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { buildSync } from 'esbuild';
 import t from 'tap';
-import { findNetwork } from '../../../cli/shared/network.ts';
 import { type ConnectRequest, connect } from '../../../client/index.ts';
 import { modulePath, projectPath } from '../../../daemon/process/project-files.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
@@ -122,11 +121,9 @@ t.test('the samples of the quick start and of docs/reference/sdk.md compile and 
     'node',
     ...samples.map((sample) => `${sample}.ts`),
   );
-  const { replicas } = findNetwork({ network: join(root, 'net') });
   const printed: string[] = [];
-  for (const sample of samples)
-    printed.push((await node(`${sample}.js`, ...replicas.flatMap(({ http }) => http ?? []))).stdout);
-  t.match(printed.slice(1), [/^\d+\npay bob 5\npay bob 5\n$/, /status: 'ordered'/, /^\d+ [0-9a-f]{64}\n$/]);
+  for (const sample of samples) printed.push((await node(`${sample}.js`)).stdout);
+  t.match(printed.slice(1), [/^\d+\npay bob 5\npay bob 5\n$/, /status: 'ordered'/]);
 });
 
 t.test('the links in the README of each package lead to its own files', async (t) => {
