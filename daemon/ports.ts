@@ -70,7 +70,7 @@ export interface PeerEvents {
    * Called with a whole frame from an authenticated peer, within FRAME_BYTES_MAX and not yet decoded.
    * [EPO-23] `key` is set if the peer used a key that it proved for a later epoch. That epoch's document must
    * confirm the key.
-   * [REC-42] `sentIn` is the peer's epoch when it sent the frame, unless the peer runs an older release.
+   * [REC-42] `sentIn` is the peer's epoch when it sent the frame, unless the peer's hello has no epoch hash.
    */
   onFrame(from: ReplicaId, bytes: Bytes, key?: Bytes, sentIn?: EpochId): void;
   /** [CFT-S-5] Called once in SLOW_FRAME_MS while bytes of one frame keep arriving. */

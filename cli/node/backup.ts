@@ -510,7 +510,7 @@ function encodeBackupConfig({ file, passphraseFile, nextKey, app, appOptions, ap
   return encodeBackupJson({ ...document, $schema, ...moved });
 }
 
-/** [AUTH-15] Copies the revocations, and the tokens' records. The mark also keeps an older release's restore unready. */
+/** [AUTH-15] Copies the revocations, and the tokens' records. The mark keeps a restored node unready until an import. */
 async function copyTokens({ dataDir }: NodeConfig, draft: string): Promise<void> {
   const own = new TokenStore(dataDir);
   const saved = new TokenStore(join(draft, DATA_DIRECTORY));

@@ -315,7 +315,7 @@ async function revokeToken(name: string, node: string | undefined): Promise<void
 
   if (record === undefined)
     printNotice(
-      `the record of ${name} was damaged, so the revocation ends every earlier token of that name, at each node that imports it; at release 0.5.1 or earlier, revoke the name there too`,
+      `the record of ${name} was damaged, so the revocation ends every earlier token of that name, at each node that imports it; at a node that does not run release 0.6.0 or later, revoke the name too`,
     );
 
   // The salt stays in backups and exports, and gives the client key to the token's holder.

@@ -104,7 +104,7 @@ function findSkipProblem(epoch: EpochDocument, change: Change, reported: Reporte
 
 /**
  * [FATE-12] Returns why a switch among these changes must not change the keeping of ids. Otherwise null.
- * The tools of an earlier release draft a switch that ends the keeping, and do not say so.
+ * A change file may hold such a switch although its words do not say so.
  */
 export function findKeptIdsProblem(
   epoch: EpochDocument,

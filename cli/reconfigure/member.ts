@@ -343,7 +343,7 @@ function setIssuers(issuers: Bytes[]): Change {
 function parseIssuers(keys: readonly string[]): Bytes[] {
   if (keys.join() !== 'none') return keys.map(resolvePublicKey);
   printNotice('anybody may then write; each node keeps its blocks closed until its config has "reading": "open"');
-  printNotice('beware: a node of release 0.5.1 or older opens all blocks, unless its config has "reading": "closed"');
+  printNotice('beware: that needs release 0.6.0 or later; give any other node "reading": "closed" first');
   return [];
 }
 

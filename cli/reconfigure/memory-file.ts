@@ -71,7 +71,7 @@ export async function collectLatestCertificates(
 const height = z.int().min(0);
 const range = z.strictObject({ from: height, to: height });
 
-/** A file has the optional fields only if it needs them, because older releases refuse a file that has one. */
+/** A file has the optional fields only if it needs them, because a reader refuses the fields that it does not know. */
 const schema = z.strictObject({
   synod: z.literal('memory'),
   version: z.literal(1),

@@ -101,7 +101,7 @@ function requireTrueReadableFields(
 
   const signed = body.changes.map(describeChange);
   const withLowerCaseKeys = (line: string) => line.replace(/\b[0-9a-f]{64}\b/gi, (key) => key.toLowerCase());
-  // An earlier release writes the number of a version that keeps ids as the payload has it.
+  // A stored file may give a version that keeps ids by its number, as the payload has it.
   const withVersionInWords = (line: string, index: number): string => {
     const change = body.changes[index];
     const named = change?.change === 'set-app' ? change.app.version : undefined;

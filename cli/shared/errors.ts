@@ -357,7 +357,7 @@ const storageAdvice: Partial<Record<StorageErrorCode, string>> = {
 
 const fullVolumeAdvice = [
   "The volume is full, or the user's quota on it. Set `retainMiB` well below its size, and start again: the node then deletes its oldest segments.",
-  'If `retainMiB` is set already, the log has no segment that may go: it is of release 0.4, or the chain or the application needs its blocks.',
+  'If `retainMiB` is set already, the log has no segment that may go: it has log format 7, or the chain or the application needs its blocks.',
   'Then add 512 MiB to the volume or the quota, or move the folder data/log to a larger volume and leave a symbolic link.',
 ];
 

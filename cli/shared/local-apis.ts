@@ -6,7 +6,6 @@
 //     the dates of the config's certificate do not count, because the certificate usually has only a public name.
 //   - Without TLS, the node answers a handshake with its replica key at its other port. A node can run without
 //     its HTTP ports, so the URL of that handshake names the HTTP port, and a node that lacks the port refuses.
-//     Earlier releases ignore the name, and always hold their ports.
 //
 // The node's own token is valid only while the node holds its ports, so over plain HTTP it needs no such proof.
 

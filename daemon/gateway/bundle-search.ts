@@ -2,7 +2,7 @@
 //
 // The problem. The engine's index finds a recent bundle at once. But to show that a bundle is absent, the log must read
 // the index of each segment, and the list of digests of each other block (storage/bundle-lists.ts). A year of light
-// load leaves 40,000 files, and a log of release 0.4 has a million lists. No request may read all of those.
+// load leaves 40,000 files, and a log without segments has a million lists. No request may read all of those.
 //
 // So a search runs in steps, and stops after STEPS_MAX of them. The first step is small. Each further one waits for the
 // requester's time account, and does not begin if the requester has left. The result names the heights that were

@@ -16,7 +16,7 @@
 //     that main, until a node of the later epoch has lived long enough to serve the last blocks.
 //   - An auxiliary offers nothing that it has skipped (CHP-11). Its status names no height (engine/state.ts), it serves
 //     no such checkpoint (fetch-server.ts), and it calls no such block pruned (gateway/client-connection.ts).
-//     This also protects the mains of older releases. The last rule outlasts a change that makes the auxiliary a main.
+//     The last rule outlasts a change that makes the auxiliary a main.
 //
 // Example: node-1 is down, and node-0 alone decides blocks 11 to 90. Block 90 ends the epoch. The auxiliary takes the
 // checkpoint at 90 from node-0. Then node-0 dies, and node-1 returns at height 10. node-1 hears of no higher block and

@@ -178,7 +178,7 @@ export class DiskWatch {
     if (this.isShort) await log.reclaim();
   }
 
-  /** [LOG-23] Tells the log which blocks exceed `retainMiB`. The first measurement of a log of 0.4 takes long. */
+  /** [LOG-23] Tells the log which blocks exceed `retainMiB`. Without segments, the first measurement takes long. */
   #maybeStartMeasurement(): void {
     const { config, log } = this.#parts;
     if (config.retainMiB === undefined || this.#measuring !== null) return;

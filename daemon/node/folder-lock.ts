@@ -8,7 +8,7 @@
 // leaves nothing behind, and no operator can delete it. Every path that leads to the folder leads to the same lock.
 // The config's folder would not do, because several nodes may share it.
 //
-// Earlier releases take only those two other locks. So the holder of the folder's lock checks once that both are free.
+// A process may hold only those two other locks. So the holder of the folder's lock checks once that both are free.
 //
 // Example: a member starts, and waits for a silent peer before it opens its log. `synod node repair --new-key` finds
 // the folder locked, and changes nothing. After a SIGKILL of the member, the same command works at once.

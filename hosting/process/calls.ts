@@ -23,7 +23,7 @@ export type Call =
     }
   | (Omit<OrderedBlock, 'transactions' | 'submitters' | 'indexes' | 'keepsIds'> & {
       readonly method: 'execute';
-      /** As the epoch names it, so that the process of an earlier release refuses a block that keeps ids. */
+      /** As the epoch names it, so that a process that cannot keep ids refuses a block that keeps them. */
       readonly version: number;
       readonly packed: Bytes;
       readonly submitters: Bytes;

@@ -428,7 +428,7 @@ export class ChainState {
 
   /**
    * [BLK-12] Begins the execution of a block that may be decided. In crash-fault mode each replica builds the block
-   * from the chosen value. A check that an earlier release lacks could make the two releases build different blocks.
+   * from the chosen value. A new check here could make two releases build different blocks.
    */
   #beginBlock(): BlockExecution {
     return new BlockExecution(isByzantine(this.document.protocol) ? this.#crypto : null);

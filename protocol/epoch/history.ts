@@ -12,7 +12,7 @@
 //   - Agreement needs only `countsInHistory`. `isOfOtherHistory` closes connections that are of no use.
 //   - Both rules are stateless. A member that has rejoined counts at once.
 //   - Epoch proofs travel on client connections, which neither rule touches.
-//   - An older release names no hash, and its messages count by their number alone.
+//   - If a peer names no hash, its messages count by their number alone.
 //
 // Example: node-1 and node-2 change a parameter while node-0 is down, and enter epoch 1. Both hosts seem lost, and a
 // recovery takes node-0 into another epoch 1. Then node-1 returns. It gets no promise from node-0, and gives none.

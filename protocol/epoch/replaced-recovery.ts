@@ -4,7 +4,7 @@
 // so no chain has both. The client must therefore see in the replacement which hash it may stop waiting for.
 //
 // A recovery is never in a block, so its `validUntil` needs only to reach the base. A replacement puts the start of the
-// replaced hash there, above every real height. Earlier releases accept such a recovery, and would refuse a new field.
+// replaced hash there, above every real height. Every verifier accepts such a recovery, but would refuse a new field.
 // Six bytes are enough: the operators sign them, and a client compares them only with the few hashes that it was given.
 
 import { asHeight, type Hash, type Height } from '../base/types.ts';

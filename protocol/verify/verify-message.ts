@@ -240,7 +240,7 @@ function verifyContent(message: ReplicaMessage, context: VerifyContext): VerifyR
   }
 }
 
-/** [REC-42] True if a value names this chain and this epoch's hash. That also holds off an older release's values. */
+/** [REC-42] True if a value names this chain and this epoch's hash. That also binds a peer that names no hash. */
 const isOfOwnHistory = ({ chainId, memberSetHash }: BlockHeader, context: VerifyContext): boolean =>
   equalBytes(chainId, context.chainId) && equalBytes(memberSetHash, context.document.hash);
 

@@ -3,7 +3,7 @@
 //
 // The hellos name the first epochs. A connection outlives an epoch, so each end then sends a `new-epoch` before its
 // first frame of a later one. That frame covers the connection's id, and epochs must rise, so it is valid only once.
-// An older release names no hash in its hello. It gets no `new-epoch`, and its epoch stays unknown.
+// A peer may name no hash in its hello. It then gets no `new-epoch`, and its epoch stays unknown.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Epoch, Hash } from '../base/types.ts';

@@ -47,7 +47,7 @@ export interface Hello {
   readonly chainId: Hash;
   /** The sender's epoch. A difference does not close the connection, because the lagging side must catch up. */
   readonly epoch: Epoch;
-  /** [WIRE-55] The hash of that epoch. Only in a member's hello, and absent in that of an older release. */
+  /** [WIRE-55] The hash of that epoch. Only in a member's hello, and optional there. */
   readonly epochHash?: Hash | undefined;
   readonly role: PeerRole;
   /** 32 random bytes, never used before. */

@@ -181,7 +181,7 @@ for (const [name, attack] of casesOf(known, known.slice(2, 5)))
     t.same(brokenBy(result), [], JSON.stringify(result));
   });
 
-// The networks of the seeds 7900107 and 7900064 of release 0.2.0, whose primaries were never replaced.
+// Networks whose primaries must be replaced. The seeds 7900107 and 7900064 have found them.
 for (const { n, ms, writeMsMax } of [
   { n: 4, ms: 345, writeMsMax: 12 },
   { n: 5, ms: 323, writeMsMax: 2 },

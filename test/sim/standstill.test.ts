@@ -58,7 +58,7 @@ t.test(
   },
 );
 
-// Seed 61700075 of release 0.4.0 stood still for 7 T under one primary.
+// Seed 61700075 once stood still for 7 T under one primary.
 t.test('PBFT-VC-1: the time for relays does not add to an allowance that depositions have raised', async (t) => {
   const { cluster, submit } = working();
   for (const silent of [0, 1, 2]) {

@@ -1,7 +1,7 @@
 // The check of `synod doctor` that asks whether this node's epoch is proved from the genesis document.
 //
-// A valid file of epoch proofs is not enough, because the file may end before the node's epoch. For example, a restart
-// of release 0.4.0 cuts a forged proof off. So the check compares the node's own proofs with the node's epoch:
+// A valid file of epoch proofs is not enough, because the file may end before the node's epoch, for example because a
+// forged proof was cut off. So the check compares the node's own proofs with the node's epoch:
 //   - A running node states its epoch. The check can then only tell whether the proofs lead to that epoch.
 //   - The log of a stopped node gives its epoch, and usually holds the missing proofs. The check verifies those proofs
 //     as a start would, and so can tell a forged epoch from a lost proof. It writes no proof.

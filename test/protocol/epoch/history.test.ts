@@ -58,7 +58,7 @@ for (const protocol of protocols)
 
     const vote = { pbft: 'commit', raft: 'vote' }[protocol as string] ?? 'promise';
     t.ok(countedKinds(own).some((kind) => kind === vote));
-    t.strictSame(countedKinds(undefined), countedKinds(own), 'an older release');
+    t.strictSame(countedKinds(undefined), countedKinds(own), 'a peer that names no hash');
     t.strictSame(countedKinds(rival), []);
 
     const namingOwnEpoch = messages.filter((message) => 'epoch' in message);

@@ -200,7 +200,7 @@ t.test('CHP-10: an auxiliary enters an epoch although the mains have pruned its 
   t.ok(orders(1));
 });
 
-/** node-1 returns far behind. The auxiliary claims to have pruned its blocks, as one of release 0.5.1 may. */
+/** node-1 returns far behind. The auxiliary claims to have pruned its blocks. */
 function returnBesidePrunedAuxiliary(cluster: Cluster, tamper: Tamper): void {
   const height = cluster.nodes[0]!.disk.head;
   cluster.tamper = (from, to, message) =>

@@ -1,5 +1,5 @@
 // Bugs of authority and of replays, planted one at a time. They test the insider (lab/sim/faults/insider/), which knows
-// none of them. The first two are the holes of release 0.4.0.
+// none of them.
 
 import { pbftStateOf } from '../../../lab/sim/checks/lane-checks.ts';
 import type { CheckName } from '../../../lab/sim/failure.ts';

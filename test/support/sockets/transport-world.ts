@@ -86,7 +86,7 @@ export class Node {
       /** Default: true, so that a Stranger can play a member in plain text. */
       readonly behindProxy?: boolean;
       readonly epoch?: number;
-      /** Default: none, as in an older release. */
+      /** Default: none. */
       readonly epochHashOf?: Credentials['epochHashOf'];
       readonly chain?: Hash;
       readonly key?: Key;
