@@ -1,5 +1,5 @@
 // One bucket of a ledger's used ids, as the state holds it and as a proof shows it. apps/ledger/used-ids.ts explains
-// the design, and docs/applications/ledger-class.md, "Formats", defines the text.
+// the design, and docs/reference/wire.md, "Formats of the Ledger class", defines the text.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { textHash } from './merkle-map.ts';

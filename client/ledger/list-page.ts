@@ -1,4 +1,4 @@
-// A page of a list, with the proof that no entry is missing. docs/applications/ledger-class.md, "Formats", defines the bytes.
+// A page of a list, with the proof that no entry is missing. docs/reference/wire.md, "Formats of the Ledger class", defines the bytes.
 //
 // The tree of merkle-map.ts is ordered by hashes, so the keys of a range lie all over it. But each leaf names the next
 // key, and a sentinel names the first one. A page is a piece of that chain:

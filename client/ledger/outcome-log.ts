@@ -1,4 +1,4 @@
-// The log of a ledger's outcomes, and the proof of a range of it (docs/applications/ledger-class.md, "Formats").
+// The log of a ledger's outcomes, and the proof of a range of it (docs/reference/wire.md, "Formats of the Ledger class").
 // An outcome says whether a transaction was applied or refused. Keeping each outcome in the state would make it grow
 // for ever. So outcomes are the leaves of an append-only Merkle tree, and one entry of the state holds the tree's
 // frontier: the few hashes that are needed to append. The application hash thus covers every outcome, and a snapshot

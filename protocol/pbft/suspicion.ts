@@ -1,4 +1,4 @@
-// Decides when a replica gives up on its primary (docs/explain/progress.md). All reasons that depend on time are in
+// Decides when a replica gives up on its primary (docs/explain/view-changes.md). All reasons that depend on time are in
 // this file, and view-change.ts acts on them. A mistake here can cost progress, but never agreement. T is the view
 // timeout.
 //
@@ -28,7 +28,7 @@
 // et al., 2013) would cost f+1 times the work. The price: a primary can be late for a third of the time, and slowness
 // leaves no evidence. Round trips do not show a slow disk, so a primary with one is replaced.
 //
-// docs/explain/progress.md follows one example from a left-out bundle to the new view.
+// docs/explain/view-changes.md follows one example from a left-out bundle to the new view.
 
 import type { Millis, ReplicaId } from '../base/types.ts';
 import { eventLoopDelayMs, minUplinkRate, resetBaseRoundTrips, roundTrips } from '../engine/paths.ts';

@@ -9,7 +9,7 @@
 // its new-view.
 //
 // A replica cannot take that promise back, so it leaves a view only for one of these reasons
-// (docs/explain/progress.md):
+// (docs/explain/view-changes.md):
 //   - A quorum suspects the primary (suspicion.ts).
 //   - The primary has provably broken a rule, or has given up its view.
 //   - f+1 replicas ask for later views, so an honest one does.

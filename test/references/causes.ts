@@ -123,7 +123,7 @@ const replicaCauses: Record<ReplicaCause['code'], Description> = {
   ],
   'log-pinned': [
     'The application keeps the log beyond its limits: the `whole` log, or the blocks above its `durable` height.',
-    'see [pruning with an application](../how-to/keep-history.md#pruning-with-an-application)',
+    'see [pruning with an application](../applications/operate.md#pruning-with-an-application)',
   ],
   'app-split': [
     'The application hashes differ since `height`, and `groups` says who agrees with whom. If no group is a quorum, nothing is certified.',
@@ -138,7 +138,7 @@ const replicaCauses: Record<ReplicaCause['code'], Description> = {
     AWAIT_NEW_LEADER,
   ],
   'primary-slow': [
-    "Bundles or blocks often wait too long, and the leader's delay counter is a quarter full. If that goes on, [the leader is replaced](../explain/progress.md) (PACE-2).",
+    "Bundles or blocks often wait too long, and the leader's delay counter is a quarter full. If that goes on, [the leader is replaced](../explain/view-changes.md) (PACE-2).",
     "look at the leader's load",
   ],
   'leader-suspected': [
@@ -180,7 +180,7 @@ const networkCauses: Record<NetworkCause['code'], Description> = {
 
 const checks: CheckDescriptions = {
   'api-port-unavailable': [
-    'The node [cannot listen on the port for its users](../manual/monitor.md#if-an-http-port-is-taken), and keeps trying.',
+    'The node [cannot listen on the port for its users](../reference/doctor.md#if-an-http-port-is-taken), and keeps trying.',
     FREE_PORT,
   ],
   'certificate-unusable': [
@@ -273,7 +273,7 @@ const connectionFailures: Record<ReasonCode, string> = {
   'wire-format': 'The two builds share no wire format, so the older one needs an upgrade.',
   'other-chain': "A node with another genesis document answers at the member's address.",
   'other-history':
-    'The two members are in different histories, and count no vote of each other. One has [missed a recovery](../manual/recover.md#old-members-under-paxos-or-raft).',
+    'The two members are in different histories, and count no vote of each other. One has [missed a recovery](../protocols/operate.md#old-members-under-paxos-or-raft).',
   'wrong-key': 'Another key answers at that address. The address is wrong, or one end has missed a change of keys.',
   'key-refused':
     "The member does not recognise the reporting replica's key as a member's key, because one end has missed an epoch.",
