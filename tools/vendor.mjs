@@ -3,6 +3,9 @@
 // npm cannot install these two packages safely for a user (docs/explain/adr/0005-dependencies.md). So they are
 // development dependencies, and `imports` of package.json leads `#msgpackr` and `#rocksdb` to the copies. A clone and
 // every installation therefore run the same files.
+//
+// The copy of msgpackr has no accelerator. The copy of rocksdb has no install script, and has the patched binary. npm's
+// `bundleDependencies` would not do, because npm runs the install scripts of bundled packages too.
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';

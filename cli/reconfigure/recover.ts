@@ -27,6 +27,12 @@
 // Example: of four members, node-2 and node-3 lose their disks. node-0 and node-1 are frozen, which is enough: 4 - 3 +
 // 1 = 2. node-0 has decided block 500, and node-1 also holds a prepared certificate for block 501. That block may have
 // been decided by the others, so it becomes the base, and the next epoch continues with block 502.
+//
+// A recovery is valid only once, because it names its epoch by number and by hash. Two recoveries of one epoch are a
+// fork for a verifier that accepts both.
+//
+// A command like etcd's `--force-new-cluster` was rejected, because clients could not verify the new members. New rules
+// inside the recovery were rejected too, because a change of the rules needs statements of the lost members.
 
 import { statSync } from 'node:fs';
 import { Command } from 'commander';

@@ -27,6 +27,25 @@
 // Example: under Raft, a sector of a follower's write-ahead log is destroyed, and with it block 67 of 70. The new log
 // ends at 66. The node observes until its log has block 70, takes its term, vote and entries from the old files, and
 // votes again. If the sector had held the last write batch, the node would observe until the next epoch.
+//
+// REASONS
+//
+// Damage in the engine needs a new engine, because no write removes a changed key from a table. Also, an engine that
+// has met a damaged table may refuse all writes.
+//
+// An unreadable sector is ordinary damage. One reader, `storage/stored-file.ts`, gives zeros for that sector alone, and
+// the checksums do the rest. The sign-state uses that reader too, so `keys/` imports `storage/`.
+//
+// A lost state comes from a peer's checkpoint, because a replay takes days for a year of blocks. The replay is the last
+// resort, and runs with open ports (`daemon/node/state-repair.ts`).
+//
+// A change of the engine uses the same rebuild, which needs only the old engine's files, and not its binary.
+//
+// ALTERNATIVES
+//   - The engines' own `repair` changes the files that may hold the only copy, and drops a whole table that has lost
+//     its footer.
+//   - A synced write of the sign-state for each acceptance would double the syncs of crash-fault mode. It would still
+//     not cover the last write batch, since both files are written in parallel.
 
 import { existsSync } from 'node:fs';
 import { rm, writeFile } from 'node:fs/promises';

@@ -6,6 +6,11 @@
 //   3. In some PBFT runs, the lanes lose at will, and a change gets through. trials/lossy-lanes.ts
 //   4. In some runs, one member becomes sick for ever.                       trials/sticky.ts
 //   5. After one more fault, each node serves a user on a quiet chain.       trials/sticky.ts
+//
+// Clients that retry at random nodes and never stop writing hide bugs, because a later write repairs what the protocol
+// has left undone. So in these trials each user stays with one node, and the chain ends quiet. After damage to all
+// logs, or with a small table of sessions, no bound is promised. Only the last trial runs then, with a limit of 300
+// seconds.
 
 import type { SimulationKey } from '../../keys/simulation-key.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';

@@ -20,6 +20,9 @@
 // Example: a client's write is acknowledged at height 9, and the client then reads at a follower that is at height 8.
 // The follower asks the leader, which gets a majority's confirmation and replies with 9. The follower answers when it
 // has decided block 9.
+//
+// A follower asks its leader, not a majority, because a value that only one acceptor holds may never be decided. Leases
+// are off by default, because nothing else becomes unsafe when a clock is wrong.
 
 import { READ_TIMEOUTS_MAX, READS_PENDING_MAX } from '../base/bounds.ts';
 import { asReplicaId, type Height, type Millis, plus, type ReplicaId, type View } from '../base/types.ts';

@@ -19,6 +19,9 @@
 //
 // Example: large packets to the leader node-0 are lost. A bundle waits at node-1 for 2 T, so node-1 suspects, and sends
 // the bundle to node-2. After 2 T more node-2 suspects too. node-0 steps down, and node-1 wins the election.
+//
+// Two other designs were rejected. Exiting on a disk stall would stop every node after a fault of shared storage.
+// Padded heartbeats find only a wrong MTU, and need a new wire version.
 
 import { transferMs } from '../base/send-window.ts';
 import { type Height, hexOf, type Millis, plus, type ReplicaId } from '../base/types.ts';

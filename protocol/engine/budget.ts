@@ -21,6 +21,10 @@
 // Example: U is 5 Mbit/s, so the rate is 156 kB/s. A liar asks for blocks without end, and an honest peer wants relays.
 // Each gets 78 kB/s. If the honest peer also asks for blocks, its relays get 69 kB/s, and its blocks 9 kB/s.
 // Those blocks may run ahead by 625 kB, if T is 500 ms.
+//
+// The budget grows while no queue shows, because a member that only answers has no measured rate. Relays for which a
+// block waits may run ahead, or a faulty sender could make an honest primary late. Own batches pause for relays, or the
+// connection that carries both would fall ever further behind.
 
 import { QUEUE_MS } from '../base/send-window.ts';
 import type { ReplicaId } from '../base/types.ts';

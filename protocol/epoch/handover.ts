@@ -16,6 +16,14 @@
 //
 // Example: block 500 ends epoch 2 with a patch from block 480. The handover names epoch 3, the same four keys, a
 // quorum of 3, and 480. A saved outcome with statements for block 479 stays valid, and one for block 480 does not.
+//
+// We rejected two other designs:
+//   - The operators could sign the next members. But one member may replace its own key while signatures are collected,
+//     and would so void every change (EPO-34).
+//   - The old members could sign a handover after the end. But members that leave may stop at once, and each node would
+//     have to collect, store and restore those signatures.
+//
+// The operators of a recovery can sign the next members, because a recovery names exactly one epoch.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import { domainTag, LayoutWriter } from '../base/layout.ts';

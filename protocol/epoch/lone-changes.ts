@@ -12,10 +12,20 @@
 //
 // So n operators add at most n + 16 small epochs between two agreed ones. The count needs no new field, because the
 // epoch document already names the last agreed epoch. Only a change of another kind begins an agreed epoch, and such a
-// change needs the policy's signatures. ADR 26 gives the price.
+// change needs the policy's signatures.
 //
 // Example: of four operators, a faulty one changes its address 16 times. Its 17th change needs a quorum. Each of the
 // other three can still revoke its key alone, once. After a quorum has changed a parameter, the count starts again.
+//
+// The limit is a rule of validity, because a refusal at admission would not bind a faulty primary. Verifiers apply the
+// same check to old epochs, so the limit needs a new version of the rules.
+//
+// *Rejected*: any number of single-operator changes, so that an operator can always replace a stolen key alone. Proofs
+// without a bound harm every user permanently.
+//
+// *The price.* A faulty operator can use up the count that all operators share. An operator that has already made a
+// single-operator change then needs a quorum to revoke a key. A policy of one signature has no lone changes, and so no
+// limit.
 
 import type { Height, Member } from '../base/types.ts';
 import type { ControlBody } from './control.ts';

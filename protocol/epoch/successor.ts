@@ -29,6 +29,32 @@
 // The other files: control.ts has the transaction's format and signatures, and document.ts the result.
 // handover.ts states that result for verifiers without these rules. control-verdict.ts orders the checks so that junk
 // is cheap to refuse. rules.ts and address.ts serve upgrades and moves.
+//
+// SIGNATURES
+//
+// Operator keys are separate from replica keys. If replica keys could change the membership, a break-in on f+1 machines
+// would be permanent.
+//
+// The policy is a quorum by default. Below f+1, a coalition that the protocol tolerates could take over the network, so
+// operators must choose that explicitly.
+//
+// A member's operator may replace its replica key and address alone, within limits (ADR 26). The operator key cannot
+// replace itself alone, because a thief could then take over the member permanently.
+//
+// A new key signs its own admission, with the height that it has reached. Otherwise a mistyped key would silently use
+// up one of the f tolerated failures. The height is in the transaction, so all voters judge it alike. The new key signs
+// last, because the operators' signatures take days.
+//
+// At most f members leave or change their key at once (EPO-6). So a replica that missed the end still knows the key of
+// an honest member that has decided it.
+//
+// Three rules let signatures outlive single-operator changes (ADR 26):
+//   - The content decides what is a single-operator change, not the number of signers. Anybody can remove signatures,
+//     and could otherwise run one change twice.
+//   - The document keeps each member's last single-operator change. That prevents replays, and needs no list that
+//     grows. Such a change voids earlier ones for the member's key or address, which its operator could undo anyway.
+//   - Only two hashes are compared, those of the agreed epoch and the current one. The epochs between them have the
+//     same operators, parameters and policy.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';

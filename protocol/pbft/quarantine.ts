@@ -24,10 +24,9 @@
 //
 // WHY THE FORGOTTEN VOTES ARE HARMLESS
 //
-// A theorem prover checks this argument (docs/explain/proof.md). ADR 6 has its assumptions, and extends it across
-// epochs. Let r be the replica, t the moment when its last process ended, q the size of a quorum, and W the window. Let
-// Q be the q other replicas that answered r's fresh nonce. They answered after t, and at least q - f of them are
-// honest.
+// A theorem prover checks this argument (docs/explain/proof.md). ADR 6 has its assumptions. Let r be the replica, t the
+// moment when its last process ended, q the size of a quorum, and W the window. Let Q be the q other replicas that
+// answered r's fresh nonce. They answered after t, and at least q - f of them are honest.
 //
 // *Intersection.* Let C be any q replicas that signed something before t. C has at least q - f - 1 honest replicas
 // other than r. If f are faulty, there are at most n - 1 - f honest others. Since 2q > n + f, we have (q - f - 1) + (q
@@ -83,6 +82,49 @@
 // while following. Each commit of r had q prepares before t, and one of their honest signers, other than r, also
 // prepared P after t. So P's view is not lower, and its height is greater. The write that ends the quarantine makes P
 // the guard's lock, so neither a crash nor a lost log can remove P.
+//
+// ACROSS EPOCHS
+//
+// No machine checks the conclusions of this section. Views and marks restart with each epoch (GRD-10), while heights
+// continue. So the argument above applies to one epoch, with its members, its quorum q and its window W. The epoch's
+// starting block E counts as decided in that epoch.
+//
+// *The bound is at least E + 4 W.* A replica votes in an epoch only after it has decided E. So before the epoch's first
+// decision, no honest vote is above E + 4 W. An answer from a new epoch may prove no height at all, so the bound counts
+// from E.
+//
+// *The end of the epoch alone does not end a quarantine.* r cannot know whether it has signed anything in e+1. The lost
+// marks may belong to e+1, while the surviving or restored log ends in e. So the quarantine continues, and r asks the
+// members of e+1 again. The same argument applies there, since it never assumes that r has signed nothing.
+//
+// *A finished quarantine stays finished.* To be readmitted in e, r has decided a block D of e above the bound B.
+// Suppose that r had signed something in e+1 before t. Then r had decided E', the last block of e, with the commits of
+// q members of e. One of those is honest, not r, and among the q that answered in e. That member showed a prepared
+// certificate of E' or later, so B is above E'. But e has no block above E' (EPO-9), so D cannot exist. Hence r had
+// signed nothing in e+1, and may start there like any member, in view 0 and without marks. If the end of the quarantine
+// is not durable in the guard's file before e ends, the quarantine continues.
+//
+// *An end that comes after the answers does end it* (REC-14). Otherwise one operator could restart the quarantine for
+// ever, by ending an epoch in every checkpoint interval. Suppose again that r had signed something in e+1 or later
+// before t. Then E' was decided before t, and an honest member among the q that answered in e showed its certificate.
+// So if every answer proves less than the height of E', r has signed nothing after e. r needs one round trip in an
+// epoch for that, and no view change. r never votes in e: the guard enters e+1 first, and a crash before that write
+// leaves the quarantine as it was.
+//
+// *Keys.* A new key has its own sign-state, so replacing the key also ends a quarantine. But a lost disk loses the
+// files of all the replica's keys. So repairs and backups create a quarantine for every key of the config, in epoch 0,
+// and a start opens it at the log's epoch. A replica in quarantine counts among the f faults of every epoch in which it
+// is a member.
+//
+// REJECTED ALTERNATIVES
+//   - *A stable checkpoint above the bound, as in Castro and Liskov's proactive recovery (OSDI 2000).* A checkpoint
+//     implies a commit certificate, comes later, and adds nothing, since a vote here covers all blocks below.
+//   - *The key's votes that peers hold.* Votes in transit, or held by a liar, would be missing.
+//   - *The views that peers claim to be in.* One liar could name any number.
+//   - *A readmission decided in the log, or an incarnation number in every view-change.* Either would cancel old
+//     statements explicitly. The first changes the replicated state, and the second lets a replica sign two
+//     view-changes without producing evidence. Bounds need neither.
+//   - *A wait by the clock.* Nothing bounds how late a message comes.
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import { asHeight, asView, type Epoch, plus } from '../base/types.ts';

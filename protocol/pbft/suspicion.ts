@@ -29,6 +29,18 @@
 // leaves no evidence. Round trips do not show a slow disk, so a primary with one is replaced.
 //
 // docs/explain/view-changes.md follows one example from a left-out bundle to the new view.
+//
+// All lateness goes into one delay counter, whatever its cause, so no excuses can add up.
+//
+// The suspicion comes first, because a view-change is a promise: its sender can never vote in the old view again. If
+// one late bundle caused that promise, a primary could remove honest voters one by one.
+//
+// An epoch gives nobody the lead back. The first primary is the proposer of the last block, which is in the certified
+// header. The view of a certificate would not do, because replicas can hold certificates of different views for one
+// block.
+//
+// Primaries do not rotate regularly, as they do in Aardvark. With rotation a dead member costs a timeout in every
+// round, and a faulty one gets the lead back in every round. Without it, each costs once.
 
 import type { Millis, ReplicaId } from '../base/types.ts';
 import { eventLoopDelayMs, minUplinkRate, resetBaseRoundTrips, roundTrips } from '../engine/paths.ts';

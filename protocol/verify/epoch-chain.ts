@@ -24,6 +24,12 @@
 // for the receipt.
 //
 // The chain cannot show that `last` is the current epoch, because a source may withhold later proofs.
+//
+// Receipts and chain files include their epoch proofs, because a second file would get lost.
+//
+// A verifier that knows the end of an epoch believes no other history of it (EPO-28 to EPO-30). Below the end a
+// certificate is not enough: f members of a network that has grown can be a quorum of the first epoch. So a block also
+// needs an inclusion proof under the log root of the last header.
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { leafHash } from '../../crypto/merkle.ts';

@@ -19,6 +19,9 @@
 // Example: a, b and c of four members sign an outcome in epoch 0. Epoch 1 upgrades the ledger, and epoch 2 replaces the
 // key of d. The proof still counts. Epoch 3 replaces the key of c, or adds a fifth member, so that the quorum is 4. The
 // proof is then outdated, and its holder renews it at any node.
+//
+// f+1 signers are not enough, because one honest member's application may have diverged. Streams, catch-up and answers
+// of nodes keep the stricter rule, since a node can always send a present proof.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import type { Certificate } from '../base/certificate.ts';

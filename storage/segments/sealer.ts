@@ -38,6 +38,14 @@
 //   segment-file.ts, catalog.ts   reads of one file, and of all files
 //   offline-pruning.ts            frees a volume that is too full for the engine to open
 //   folder.ts                     the calls to the file system
+//
+// ALTERNATIVES AND PRICE
+//
+// Other engines were measured, and also rewrite each block many times. A write-ahead log of our own would write less,
+// but would replace the best tested code on which safety rests.
+//
+// Each segment has its own index of bundles, so a search by digest alone reads a page of every segment. A start
+// lists the segments' names, and a backup makes a link for each: about 40,000 for each year of small blocks.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { asHeight } from '../../protocol/base/types.ts';

@@ -334,8 +334,8 @@ t.test('checks that the planted bugs do not reach first, one by one', async (t) 
 });
 
 t.test('every check is documented', async (t) => {
-  const text = readFileSync(projectPath('docs/explain/simulator.md'), 'utf8');
-  for (const check of CHECKS) t.ok(text.includes(`\`${check}\``), check);
+  const text = readFileSync(projectPath('lab/sim/failure.ts'), 'utf8');
+  for (const check of CHECKS) t.match(text, new RegExp(`// .+\n  '${check}',`), check);
 });
 
 t.test('bugs that are planted in the real log are caught', async (t) => {

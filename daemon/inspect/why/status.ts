@@ -10,6 +10,16 @@
 //
 // The trial also runs while there are users. Otherwise a node whose users ask only for receipts would not learn that it
 // can prove nothing.
+//
+// ALTERNATIVES
+//   - Probe transactions would measure an idle chain too, and would expose a liar's false outage. They would also fill
+//     the log, need a grant, and succeed at an application that refuses all real users.
+//   - A vote on all members' lists of users would show an outage that each node sees too rarely. But it needs a second
+//     judge, and lets one party's users turn every party's status red.
+//   - Reports over the replicas' own connections would need no client key. But the connections that fail are the ones
+//     that the health checker must describe.
+//   - Relaying the signed reports would let a user with only a token verify them. That user already trusts the node
+//     that issued the token.
 
 import { hasLeader, isAuxiliary } from '../../../protocol/base/modes.ts';
 import type { Explanation } from '../../../protocol/explanation.ts';

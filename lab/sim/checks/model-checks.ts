@@ -19,6 +19,11 @@
 //
 // Example: of four members, node-3 is faulty, and only node-0 has prepared a block. If node-0 now commits, the check
 // fails: with node-3 there can be two prepares, and a quorum is three.
+//
+// A replica counts as honest, except from the first of these events to the end of the run:
+//   - The adversary controls the replica, has its key, or runs the key on a second host.
+//   - A test signs a message in the replica's name.
+//   - The replica's whole disk is rolled back, and the replica runs on without a quarantine.
 
 import { toHex } from '../../../crypto/bytes.ts';
 import { horizonAbove } from '../../../protocol/base/bounds.ts';

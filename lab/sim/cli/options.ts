@@ -116,7 +116,7 @@ A seed determines the cluster's size, its clients, its faults and the delay of e
 kinds come and go. Then a quorum is healed, while up to f replicas stay broken, and that quorum must order
 everything that was submitted. Half of the seeds also lose the quorum of a second network, and recover it.
 For a seed that fails, the command prints the failed check, the command that repeats the run, and the few faults
-that cause the failure. docs/explain/simulator.md says what is checked, and what is not modelled.
+that cause the failure. lab/sim/failure.ts lists the checks, and docs/explain/simulator.md what is not modelled.
 --search combines Byzantine behaviours, keeps the combinations that hurt honest users most, and varies them. It
 prints the worst attack on each bound, with the command that repeats it. Between those attacks it looks for forks:
 with control of the network, with forged proofs and replayed frames, and with short seeds.

@@ -545,7 +545,7 @@ export class Cluster {
     if (signed.sender === member) this.#modelOf(host)?.said(id, signed.message);
   }
 
-  /** True if the model makes no claim about this replica (docs/explain/proof.md). */
+  /** True if the model makes no claim about this replica (checks/model-checks.ts). */
   readonly isFaulty = (id: number): boolean =>
     this.byzantine.has(id) || this.wasRolledBack.has(id) || this.#impersonated.has(id);
 
