@@ -397,7 +397,7 @@ function nextEpochWarnings(epoch: EpochDocument, successor: Successor, f: number
     );
 
   const { need, operators } = signaturesNeeded(successor);
-  // Faulty members alone must not be able to sign a change (ADR 10, "Signatures").
+  // Faulty members alone must not be able to sign a change (protocol/epoch/successor.ts).
   if (need <= nextF)
     warnings.push(
       `${need} of the operators can change everything, and ${nextF} of the members may be faulty: with fewer than ${nextF + 1} signatures the faulty members can take the network over`,

@@ -18,6 +18,11 @@
 //
 // Example: the log lacks blocks 100 to 900. The first node has pruned everything below 500, and serves 500 to 900. The
 // gap is now 100 to 499, and the next node is asked for that.
+//
+// The daemon fetches as a client, because the SDK's stream already verifies blocks across epochs, proves a key to
+// closed nodes, and is charged to a budget. So members and observers share one method, and the core knows nothing of
+// it. The price: the simulator keeps gaps and never fills them. After the end of its epoch, a block below a gap may
+// lack its inclusion proof until the gap is filled.
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { ClientError } from '../../client/errors.ts';

@@ -1,6 +1,6 @@
 // The main file of the simulator: `simulate` turns one seed into one run of a whole cluster, and returns the first
-// check that failed. `npm run sim` calls it for each seed. docs/explain/simulator.md lists the faults, and
-// failure.ts the checks.
+// check that failed. `npm run sim` calls it for each seed. faults/faults.ts lists the faults, and failure.ts the
+// checks. docs/explain/simulator.md says how to use the simulator, and what it does not model.
 //
 // Bugs in consensus need rare coincidences, such as a crash between two writes during a view change. Real processes
 // seldom meet them, and never twice. So the simulator runs the real cores and the real loop in one thread and in

@@ -1,8 +1,27 @@
-// The two version numbers that this build knows. docs/manual/upgrade.md says when each one rises.
+// The two version numbers that this build knows. docs/reference/compatibility.md says when each one rises.
 //   wire   The format of messages. The two ends of a connection use the highest one that both know, so replicas can be
 //          upgraded one at a time.
 //   rules  What makes a block valid. All replicas must apply the same rules, so the epoch names them, and only an epoch
 //          change raises them.
+//
+// The reasons for VER-1 to VER-8 (ADR 22):
+//
+// *A refusal comes after the whole handshake.* Anybody can replay an old hello, and could otherwise make `why` blame a
+// member's version.
+//
+// *Unknown frames bring no penalty.* They cost no signature check, and the limits on a member's traffic still apply. A
+// penalty would turn a small mistake in a release into an outage.
+//
+// *The members' statements are in the control transaction.* Voters hear different things from their peers, and must
+// agree on the block. A running replica signs the statement, so it describes a build that really ran. A statement
+// cannot be withdrawn; the operators' signatures remain the authority.
+//
+// *An old build accepts the block that leaves it behind.* If the build refused the block, it would blame an honest
+// primary. For the same reason `set-rules` stands alone: every build can read the transaction, and can compute the next
+// document.
+//
+// *The rules are the first field of the epoch's document.* So every build finds the number, whatever later rules add to
+// the document.
 
 const WIRE_MIN = 5;
 const WIRE_MAX = 5;

@@ -30,6 +30,28 @@
 //   sabotage.ts    bugs in the untrusted parts of honest replicas, with bundles from junk.ts
 //   lossy-lanes.ts lanes of honest replicas that lose batches and reports
 //   old-keys.ts    a thief of the keys of ended epochs
+//
+// What a run can meet:
+//   - Messages: delayed, lost, duplicated, reordered, or with a flipped bit; some paths lose all that is larger than a
+//     vote.
+//   - Connections: cut, clogged, partitioned one way or both, slow to come up; sometimes bad for minutes.
+//   - Uplinks: thin, unequal and changing, from 0.3 to 100 Mbit/s; a host's connections take turns, and votes wait in a
+//     shared queue of 100 ms.
+//   - Batches: a member gives them to the primary alone, to all others, late, or with two signatures; holds them and
+//     does not vote; or withholds them, or pretends to lack them.
+//   - Processes: crashes at any moment or at a point of a write, power cuts, hangs; the log and the guard each lose or
+//     keep the interrupted write.
+//   - Disks: slow, hung or low.
+//   - Clocks: drift, jumps, and errors of weeks.
+//   - Primaries: delay all bundles, release them one by one, stay just within the allowed lateness, or censor one
+//     client.
+//   - Lost state: a lost sign-state, a lost log, a silent rollback, or a second host with the key; such a replica
+//     counts among the f.
+//   - Changes: members, keys, addresses, limits, policy, rules and crash-fault protocols change regardless of faults; a
+//     hostile operator ends epoch after epoch.
+//   - Lossy lanes: in one trial of a quarter of the PBFT seeds, the lanes of all honest members lose batches, reports
+//     and wants.
+//   - Clients: retransmit, replay old bundles and grants, begin new sessions, and fill a small table of sessions.
 
 import { unreachable } from '../../../protocol/base/assert.ts';
 import type { Random } from '../random.ts';

@@ -658,7 +658,7 @@ t.test('[EPO-12] [ACC-4] changes and faults of all kinds together, from seeds', 
       const roll = Math.floor(cluster.random.next() * 5);
       const bundle =
         roll < 2
-          ? // Two keep their keys, so a replica that is several epochs behind still knows a peer (ADR 10).
+          ? // Two keep their keys, so a replica that is several epochs behind still knows a peer (EPO-6).
             operators.rekey(2 + Math.floor(cluster.random.next() * 2))
           : operators.bundle([parameterChange(roll)]);
       submitUntilTaken(cluster, operators, bundle, untilMs + 20_000);

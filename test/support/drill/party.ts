@@ -109,7 +109,7 @@ export class Party {
       await root.run(pages.install('systemctl enable --now synod'));
       return;
     }
-    const enable = pages.change('sh /opt/synod/enable.sh --observe ledger.js', { '--observe': options });
+    const enable = pages.application('sh /opt/synod/enable.sh --observe ledger.js', { '--observe': options });
     await eventually(`${this.name} runs, and has a backup`, async () => {
       const { ok, text } = await root.attempt(`echo '${this.passphrase}' | ${enable}`);
       // A node that still fetches its state cannot be backed up. The remedy is to run the script again.
