@@ -71,23 +71,8 @@ import { type ChainState, type ReadonlyChainState, STATE_CHUNKS } from './chain-
 import type { Checkpoints } from './checkpoints.ts';
 import { BUCKET_SESSIONS_MAX, SESSION_BYTES } from './client-sessions.ts';
 
-type Request = FetchBlock | FetchBlocks | FetchCheckpoint | FetchState;
-
-/** The part of a core that catch-up needs to ask for blocks. It gives no write access to the chain. */
-interface RequestHost {
-  readonly now: Millis;
-  readonly decidedAt: Millis;
-  readonly self: ReplicaId;
-  readonly parameters: Parameters;
-  readonly quorums: Quorums;
-  readonly chainState: ReadonlyChainState;
-  readonly headCertificate: Certificate | null;
-  readonly peers: ReadonlyMap<ReplicaId, { readonly connected: boolean; readonly status: Status | null }>;
-  readonly out: { readonly send: { push(message: Outgoing<Request>): unknown } };
-}
-
 /** The part of a core that catch-up uses. */
-export interface CatchUpHost extends RequestHost {
+export interface CatchUpHost extends SchedulerHost {
   readonly sha256: Sha256;
   readonly chainState: ChainState;
   readonly checkpoints: Checkpoints;
@@ -113,6 +98,288 @@ export interface CatchUpActions {
   }): void;
 }
 
+interface Transfer extends TransferProgress {
+  readonly certificate: CheckpointCertificate;
+  readonly header: BlockHeader;
+  readonly headerBytes: Bytes;
+  readonly chunks: Map<number, Bytes>;
+}
+
+interface RangeAnswer extends Pick<Blocks, 'blocks'> {
+  readonly peer: ReplicaId;
+  /** The certificate of the answer's tail, if it has one. */
+  readonly tailCertificate: Certificate | null;
+}
+
+export class CatchUp {
+  readonly #actions: CatchUpActions;
+  readonly #scheduler = new FetchScheduler<RangeAnswer>((host) => this.#nextHeightToFetch(host));
+  /** [LOG-22] The fetched blocks right above the head that wait for the end of their certified run. At most 64. */
+  #certifiedRun: (Pick<RangeAnswer, 'tailCertificate'> & { readonly block: Block })[] = [];
+  #transfer: Transfer | null = null;
+
+  constructor(actions: CatchUpActions) {
+    this.#actions = actions;
+  }
+
+  /** True during a long catch-up or a state transfer. A brief lag does not count. */
+  get active(): boolean {
+    return this.#scheduler.isAnnounced || this.#transfer !== null;
+  }
+
+  /** [PBFT-NV-4] Requests a block by its hash. `holders` are the replicas that voted for it. */
+  requestBlockByHash(
+    host: RequestHost,
+    height: Height,
+    hash: Hash,
+    holders: readonly ReplicaId[],
+    inTransit = false,
+  ): void {
+    this.#scheduler.requestBlockByHash(host, height, hash, holders, inTransit);
+  }
+
+  /** True if this answer was requested from this peer. */
+  awaitsAnswer(kind: 'blocks' | 'checkpoint-proof', sender: ReplicaId): boolean {
+    return this.#scheduler.awaitsAnswer(kind, sender);
+  }
+
+  awaitsChunk(chunk: number, sender: ReplicaId): boolean {
+    return this.#transfer !== null && this.#scheduler.awaitsChunk(chunk, sender);
+  }
+
+  awaitsBlock(hash: Hash): boolean {
+    return this.#scheduler.awaitsBlock(hash);
+  }
+
+  /** [SHARE-1] True if the message ends an open request, and has blocks or state that this replica lacks. */
+  isMissingAnswer({ chainState }: CatchUpHost, message: ReplicaMessage, sender: ReplicaId): boolean {
+    switch (message.kind) {
+      case 'block-data':
+        return this.awaitsBlock(message.block.hash);
+      case 'state-chunk':
+        return message.height === this.#transfer?.certificate.height && this.awaitsChunk(message.chunk, sender);
+      case 'blocks': {
+        // A liar can claim to be ahead, and then answer with blocks that this replica has decided meanwhile.
+        const from = message.blocks[0]?.block.header.height ?? 0;
+        return from > chainState.height && this.#scheduler.awaitsRange(from, sender);
+      }
+      default:
+        return false;
+    }
+  }
+
+  onBlockData(host: CatchUpHost, signed: Verified<BlockData>): void {
+    const { block } = signed.message;
+    const key = toHex(block.hash) as Hex; // toHex of 32 bytes is what Hex means
+    if (!this.#scheduler.tryEndWant(key, signed.sender)) return;
+
+    if (block.header.height > host.chainState.height) host.known.set(key, { block, stored: false });
+  }
+
+  /**
+   * [PBFT-CU-1] Compares heads and asks for what is missing. Called at every step.
+   * @param awaitsBodies true if the next block lacks only batches
+   */
+  tick(host: CatchUpHost, awaitsBodies = false): void {
+    this.#scheduler.enforceDeadlines(host);
+    if (this.#scheduler.hasRanges || this.#certifiedRun.length > 0) this.#decideRanges(host);
+
+    if (host.chainState.ended !== null) return;
+    if (this.#transfer !== null) return this.#requestChunks(host, this.#transfer);
+
+    this.#scheduler.requestMissing(host, awaitsBodies);
+  }
+
+  /** Returns the highest height that a certificate proves, or that at least one honest peer claims. */
+  trustedHeight(host: RequestHost): Height {
+    return this.#scheduler.trustedHeight(host);
+  }
+
+  /** Returns the lowest height whose block is still to be fetched. */
+  #nextHeightToFetch(host: RequestHost): Height {
+    return asHeight(Math.max(host.chainState.height, this.#certifiedRun.at(-1)?.block.header.height ?? 0) + 1);
+  }
+
+  /**
+   * [PBFT-CU-2] Takes an answer with consecutive blocks, and decides those that follow the head. The caller has checked
+   * their hash links and certificates (verify/verify.ts).
+   */
+  onBlocks(host: CatchUpHost, { sender: peer, message, payload }: Verified<Blocks>): void {
+    const { blocks, tail } = message;
+    const first = blocks[0]?.block.header.height;
+    if (!this.#scheduler.tryEndRangeRequest(host, peer, first, payload.length)) return;
+
+    if (tail !== null) this.#actions.onCertificate(tail.certificate);
+
+    // Only the blocks below the first unproved one are of use.
+    const from = first ?? asHeight(0);
+    const firstUnproved = unprovableBlocksIn(message)[0]?.block.header.height ?? from + blocks.length;
+    const count = firstUnproved - from;
+    if (count === 0) {
+      this.#scheduler.skipPeer(host, peer);
+    } else {
+      const meanBytes = Math.ceil(payload.length / blocks.length);
+      const largestBytes = Math.max(...blocks.map(({ block }) => block.header.payloadBytes));
+      const answer = { peer, blocks: blocks.slice(0, count), tailCertificate: tail?.certificate ?? null };
+      this.#scheduler.bufferAnswer(host, { from, count, meanBytes, largestBytes }, answer);
+    }
+
+    this.#decideRanges(host);
+  }
+
+  /** Decides the answers that follow the head. */
+  #decideRanges(host: CatchUpHost): void {
+    this.#certifiedRun = this.#certifiedRun.filter(({ block }) => block.header.height > host.chainState.height);
+    this.#scheduler.drainDueAnswers(host, (answer) => this.#decideFetchedBlocks(host, answer));
+  }
+
+  /** Appends the answer's blocks to the certified run, and decides the run whenever a certificate completes it. */
+  #decideFetchedBlocks(host: CatchUpHost, { peer, blocks, tailCertificate }: RangeAnswer): void {
+    for (const { block, certificate } of blocks) {
+      const { height, parent } = block.header;
+      if (height < this.#nextHeightToFetch(host)) continue;
+
+      const previous = this.#certifiedRun.at(-1)?.block ?? host.chainState.head;
+      if (!equalBytes(parent, previous.hash)) {
+        host.out.refuse(peer, 'blocks', 'blocks-not-linked');
+        return this.#scheduler.skipPeer(host, peer);
+      }
+
+      this.#scheduler.recordFetchedBlock(host, { block, certificate });
+      this.#certifiedRun.push({ block, tailCertificate });
+
+      // The block's certificate may have come as the tail of an earlier answer.
+      const proof =
+        certificate ??
+        this.#certifiedRun.find((each) => each.tailCertificate && equalBytes(each.tailCertificate.hash, block.hash))
+          ?.tailCertificate;
+      if (!proof) continue;
+
+      for (const each of this.#certifiedRun.splice(0))
+        this.#actions.decideFetched(each.block, each.block === block ? proof : null);
+    }
+  }
+
+  /**
+   * Takes a peer's stable checkpoint. If it is above the head and this replica may skip to it, begins to fetch its
+   * state.
+   */
+  onCheckpointProof(host: CatchUpHost, signed: Verified<CheckpointProof>): void {
+    if (!this.#scheduler.tryEndCheckpointRequest(signed.sender)) return;
+
+    const { checkpoint, headerBytes } = signed.message;
+    const header = decodeHeader(headerBytes);
+    const isHeaderValid =
+      header !== undefined &&
+      equalBytes(blockHash(host.sha256, headerBytes), checkpoint.hash) &&
+      header.height === checkpoint.height;
+    if (!isHeaderValid) {
+      host.out.refuse(signed.sender, 'checkpoint-proof', 'checkpoint-header-mismatch');
+      return this.#scheduler.skipPeer(host, signed.sender);
+    }
+
+    // A checkpoint at or below the head may become stable here, but does not help a replica that is behind.
+    if (checkpoint.height <= host.chainState.height) {
+      host.checkpoints.learnStable(host, checkpoint);
+      return this.#scheduler.skipPeerIfBehind(host, signed.sender);
+    }
+
+    if (!this.#scheduler.tryBeginTransfer(host, signed.sender, checkpoint.height)) return;
+
+    this.#transfer = {
+      certificate: checkpoint,
+      header,
+      headerBytes: Uint8Array.from(headerBytes),
+      chunks: new Map(),
+      chunkBytes: null,
+      silentPeers: new Set(),
+    };
+    this.#requestChunks(host, this.#transfer);
+  }
+
+  #requestChunks(host: CatchUpHost, transfer: Transfer): void {
+    if (this.#scheduler.requestChunks(host, transfer) === 'dropped') this.#transfer = null;
+  }
+
+  /** Verifies a chunk against the checkpoint's digest, and installs the state when all chunks are here. */
+  onStateChunk(host: CatchUpHost, signed: Verified<StateChunk>): void {
+    const transfer = this.#transfer;
+    const { height, chunk, bytes, proof } = signed.message;
+    if (transfer === null || height !== transfer.certificate.height) return;
+    if (!this.awaitsChunk(chunk, signed.sender)) return;
+
+    this.#scheduler.endChunkRequest(host, signed.sender, chunk, bytes.length);
+    const leaf = leafHash(host.sha256, bytes);
+    const root = transfer.certificate.stateDigest;
+    const isProved = verifyInclusion({ sha256: host.sha256, leaf, index: chunk, size: STATE_CHUNKS, proof, root });
+
+    if (!isProved) {
+      host.out.refuse(signed.sender, 'state-chunk', 'state-chunk-proof');
+      this.#scheduler.recordFalseChunk(host, transfer, signed.sender);
+    } else {
+      transfer.chunks.set(chunk, Uint8Array.from(bytes));
+      this.#scheduler.recordTrueChunk(host, transfer, signed.sender, bytes.length);
+    }
+
+    if (transfer.chunks.size < STATE_CHUNKS) return this.#requestChunks(host, transfer);
+    this.#finishTransfer(host, transfer);
+  }
+
+  /** Installs the complete state, unless blocks that have arrived meanwhile make the checkpoint unnecessary. */
+  #finishTransfer(host: CatchUpHost, transfer: Transfer): void {
+    this.#transfer = null;
+    this.#scheduler.endTransfer(transfer);
+    if (transfer.certificate.height <= host.chainState.height || !this.#scheduler.mayTakeCheckpoint(host)) return;
+
+    this.#actions.installState(transfer);
+    this.#scheduler.recordInstalled(host, transfer.certificate.height);
+    host.out.events.push({ type: 'checkpoint-installed', height: transfer.certificate.height });
+  }
+
+  /** Returns the open requests and the time of the last progress. Null unless this replica is behind. */
+  explain(host: RequestHost): CatchUpView | null {
+    return this.#scheduler.explain(host, this.#transfer);
+  }
+
+  /** Returns the blocks that are requested by hash. */
+  wantedBlocks(): readonly Pick<WantedBlock, 'height' | 'hash' | 'holders' | 'since'>[] {
+    return this.#scheduler.wantedBlocks();
+  }
+
+  dump() {
+    return { ...this.#scheduler.dump(), certifiedRun: this.#certifiedRun, transfer: this.#transfer };
+  }
+
+  load(fields: ReturnType<CatchUp['dump']>): void {
+    this.#scheduler.load(fields);
+    this.#certifiedRun = fields.certifiedRun;
+    this.#transfer = fields.transfer;
+  }
+}
+
+type Request = FetchBlock | FetchBlocks | FetchCheckpoint | FetchState;
+
+/** The part of a core that catch-up needs to ask for blocks. It gives no write access to the chain. */
+interface RequestHost {
+  readonly now: Millis;
+  readonly decidedAt: Millis;
+  readonly self: ReplicaId;
+  readonly parameters: Parameters;
+  readonly quorums: Quorums;
+  readonly chainState: ReadonlyChainState;
+  readonly headCertificate: Certificate | null;
+  readonly peers: ReadonlyMap<ReplicaId, { readonly connected: boolean; readonly status: Status | null }>;
+  readonly out: { readonly send: { push(message: Outgoing<Request>): unknown } };
+}
+
+/** The part of a core that the scheduler uses in a step. It gives no write access to the chain either. */
+interface SchedulerHost extends RequestHost {
+  readonly checkpoints: { readonly stableHeight: Height };
+  readonly out: RequestHost['out'] & {
+    readonly events: { push(event: Extract<CoreEvent, { type: 'catching-up' | 'caught-up' }>): unknown };
+  };
+}
+
 interface WantedBlock {
   readonly height: Height;
   readonly hash: Hash;
@@ -127,11 +394,10 @@ interface WantedBlock {
   lastRequest: { readonly peer: ReplicaId; readonly at: Millis } | null;
 }
 
-interface Transfer {
-  readonly certificate: CheckpointCertificate;
-  readonly header: BlockHeader;
-  readonly headerBytes: Bytes;
-  readonly chunks: Map<number, Bytes>;
+/** The scheduler's view of a state transfer. It shows neither the checkpoint's digest nor the bytes of a chunk. */
+interface TransferProgress {
+  readonly certificate: { readonly height: Height };
+  readonly chunks: Pick<ReadonlyMap<number, unknown>, 'has' | 'size'>;
   /** The size of the largest chunk of sessions so far. Null before the first. */
   chunkBytes: number | null;
   /** The peers that left a request unanswered or sent a false chunk, and have sent no true chunk since. */
@@ -139,17 +405,20 @@ interface Transfer {
 }
 
 /** Blocks that are requested, or that have arrived before lower ones. */
-interface BlockRange {
+interface BlockRange<Answer> {
   readonly to: Height;
   /** When the last request for these blocks has left, or their answer has arrived. */
   at: Millis;
-  answer: RangeAnswer | null;
+  answer: Answer | null;
 }
 
-interface RangeAnswer extends Pick<Blocks, 'blocks'> {
-  readonly peer: ReplicaId;
-  /** The certificate of the answer's tail, if it has one. */
-  readonly tailCertificate: Certificate | null;
+/** The usable blocks of an answer. */
+interface AnswerExtent {
+  readonly from: Height;
+  readonly count: number;
+  /** The mean and the largest size of all blocks in the answer. */
+  readonly meanBytes: number;
+  readonly largestBytes: number;
 }
 
 const WANTS_MAX = 64;
@@ -178,8 +447,10 @@ const FRAME_PART = 3 / 4;
 /** [PBFT-CU-7] In view timeouts: long enough to ask a skipped peer again. Each faulty peer can waste one more. */
 const DELIVERY_TIMEOUTS = 8;
 
-export class CatchUp {
-  readonly #actions: CatchUpActions;
+/** `Answer` holds the blocks of a range. The type is a parameter, so that this class can neither make nor change one. */
+class FetchScheduler<Answer> {
+  /** Returns the lowest height whose block is still to be fetched. */
+  readonly #nextHeightToFetch: (host: RequestHost) => Height;
   #wantedBlocks: Map<Hex, WantedBlock> = new Map();
   /** For each peer, the number of unanswered requests for single blocks since its last answer. */
   #unanswered: Map<ReplicaId, number> = new Map();
@@ -194,9 +465,7 @@ export class CatchUp {
   /** [PBFT-CU-3] The peers that were asked for a checkpoint, each once, the most recently asked last. */
   #checkpointSources: readonly ReplicaId[] = [];
   /** By the first height. */
-  #ranges: Map<number, BlockRange> = new Map();
-  /** [LOG-22] The fetched blocks right above the head that wait for the end of their certified run. At most 64. */
-  #certifiedRun: (Pick<RangeAnswer, 'tailCertificate'> & { readonly block: Block })[] = [];
+  #ranges: Map<number, BlockRange<Answer>> = new Map();
   #blockRequests = new OpenRequests();
   #chunkRequests = new OpenRequests();
   /** The mean size of the blocks in the last answer. Null before the first answer, and after a doubled deadline. */
@@ -214,19 +483,23 @@ export class CatchUp {
   #shortfallAt: Millis | null = null;
   /** [PBFT-CU-7] Since when a checkpoint has proved that the block above height `at` exists. */
   #nextBlockProved: { readonly since: Millis; readonly at: Height } | null = null;
-  #transfer: Transfer | null = null;
   /** Since when peers have reported a stable checkpoint at or below our head whose certificate we lack. */
   #unstableSince: Millis | null = null;
   #isAnnounced = false;
   #rotation = 0;
 
-  constructor(actions: CatchUpActions) {
-    this.#actions = actions;
+  constructor(nextHeightToFetch: (host: RequestHost) => Height) {
+    this.#nextHeightToFetch = nextHeightToFetch;
   }
 
-  /** True during a long catch-up or a state transfer. A brief lag does not count. */
-  get active(): boolean {
-    return this.#isAnnounced || this.#transfer !== null;
+  /** True during a long catch-up. */
+  get isAnnounced(): boolean {
+    return this.#isAnnounced;
+  }
+
+  /** True if a range is requested, or waits for lower ones. */
+  get hasRanges(): boolean {
+    return this.#ranges.size > 0;
   }
 
   /**
@@ -238,7 +511,7 @@ export class CatchUp {
     height: Height,
     hash: Hash,
     holders: readonly ReplicaId[],
-    inTransit = false,
+    inTransit: boolean,
   ): void {
     const key = toHex(hash) as Hex; // toHex of 32 bytes is what Hex means
     const known = this.#wantedBlocks.get(key);
@@ -265,53 +538,35 @@ export class CatchUp {
       : this.#checkpointRequest?.peer === sender;
   }
 
+  awaitsRange(from: number, sender: ReplicaId): boolean {
+    return this.#blockRequests.keysOwedBy(sender).includes(from);
+  }
+
   awaitsChunk(chunk: number, sender: ReplicaId): boolean {
-    return this.#transfer !== null && this.#chunkRequests.keysOwedBy(sender).includes(chunk);
+    return this.#chunkRequests.keysOwedBy(sender).includes(chunk);
   }
 
   awaitsBlock(hash: Hash): boolean {
     return this.#wantedBlocks.has(toHex(hash) as Hex); // as above
   }
 
-  /** [SHARE-1] True if the message ends an open request, and has blocks or state that this replica lacks. */
-  isMissingAnswer({ chainState }: CatchUpHost, message: ReplicaMessage, sender: ReplicaId): boolean {
-    switch (message.kind) {
-      case 'block-data':
-        return this.awaitsBlock(message.block.hash);
-      case 'state-chunk':
-        return message.height === this.#transfer?.certificate.height && this.awaitsChunk(message.chunk, sender);
-      case 'blocks': {
-        // A liar can claim to be ahead, and then answer with blocks that this replica has decided meanwhile.
-        const from = message.blocks[0]?.block.header.height ?? 0;
-        return from > chainState.height && this.#blockRequests.keysOwedBy(sender).includes(from);
-      }
-      default:
-        return false;
-    }
+  /** Ends the request for one block. Returns false for a duplicate, or if the block was never requested. */
+  tryEndWant(key: Hex, sender: ReplicaId): boolean {
+    if (!this.#wantedBlocks.delete(key)) return false;
+
+    this.#unanswered.delete(sender);
+    return true;
   }
 
-  onBlockData(host: CatchUpHost, signed: Verified<BlockData>): void {
-    const { block } = signed.message;
-    const key = toHex(block.hash) as Hex; // as above
-    if (!this.#wantedBlocks.delete(key)) return; // a duplicate, or never requested
-
-    this.#unanswered.delete(signed.sender);
-    if (block.header.height > host.chainState.height) host.known.set(key, { block, stored: false });
-  }
-
-  /**
-   * [PBFT-CU-1] Compares heads and asks for what is missing. Called at every step.
-   * @param awaitsBodies true if the next block lacks only batches
-   */
-  tick(host: CatchUpHost, awaitsBodies = false): void {
+  /** Repeats the late requests for single blocks, and skips the peers whose ranges are overdue. */
+  enforceDeadlines(host: SchedulerHost): void {
     this.#requestWantedBlocks(host);
     if (this.#latePeers.size > 0 && this.trustedHeight(host) <= host.chainState.height) this.#endBackoff();
     this.#expireRequests(host, this.#blockRequests, this.#largestBytes);
-    if (this.#ranges.size + this.#certifiedRun.length > 0) this.#decideRanges(host);
+  }
 
-    if (host.chainState.ended !== null) return;
-    if (this.#transfer !== null) return this.#requestChunks(host, this.#transfer);
-
+  /** Compares this replica's height with those of its peers, and asks for blocks or a checkpoint if it lags. */
+  requestMissing(host: SchedulerHost, awaitsBodies: boolean): void {
     const height = host.chainState.height;
     const goal = this.#targetHeight(host);
     if (goal <= height) return this.#finishCatchUp(host);
@@ -332,7 +587,7 @@ export class CatchUp {
   }
 
   /** [LINK-21] Skips the peers whose answers are overdue, and returns them. */
-  #expireRequests(host: CatchUpHost, requests: OpenRequests, bytesMin = 0): ReplicaId[] {
+  #expireRequests(host: SchedulerHost, requests: OpenRequests, bytesMin = 0): ReplicaId[] {
     const { now, parameters, quorums } = host;
     const overdue = requests.expireOverdue(now, parameters.viewTimeoutMs, quorums.oneHonest, bytesMin, this.#backoff);
     for (const peer of overdue) this.#recordMissedDeadline(host, peer);
@@ -340,8 +595,8 @@ export class CatchUp {
   }
 
   /** [LINK-21] Skips the peer. If an honest peer is among the late ones, also doubles the deadlines. */
-  #recordMissedDeadline(host: CatchUpHost, peer: ReplicaId): void {
-    this.#skipPeer(host, peer);
+  #recordMissedDeadline(host: SchedulerHost, peer: ReplicaId): void {
+    this.skipPeer(host, peer);
     this.#latePeers.add(peer);
     if (this.#latePeers.size < host.quorums.oneHonest) return;
 
@@ -356,7 +611,7 @@ export class CatchUp {
   }
 
   /** [LINK-21] Notes an answer. A fast one excuses only its own peer, because a liar can always send nothing. */
-  #recordAnswer(host: CatchUpHost, requests: OpenRequests, peer: ReplicaId, key: number, bytes: number): void {
+  #recordAnswer(host: SchedulerHost, requests: OpenRequests, peer: ReplicaId, key: number, bytes: number): void {
     const tookMs = requests.recordAnswer(peer, key, host.now);
     if (tookMs > host.parameters.viewTimeoutMs + transferMs(bytes)) return;
 
@@ -365,7 +620,7 @@ export class CatchUp {
   }
 
   /** True while a request for a checkpoint is open. After its deadline, ends the request and skips its peer. */
-  #keepOrExpireCheckpointRequest(host: CatchUpHost): boolean {
+  #keepOrExpireCheckpointRequest(host: SchedulerHost): boolean {
     if (this.#checkpointRequest === null) return false;
     if (host.now - this.#checkpointRequest.at < this.#backoff * host.parameters.viewTimeoutMs) return true;
 
@@ -378,7 +633,7 @@ export class CatchUp {
    * The highest height that a certificate proves or a peer claims.
    * A liar's claim costs one unanswered request at a time.
    */
-  #targetHeight(host: CatchUpHost): Height {
+  #targetHeight(host: SchedulerHost): Height {
     let goal = host.headCertificate?.height ?? asHeight(0);
     for (const [replica, { status, connected }] of host.peers) {
       const isAhead = connected && status !== null && status.height > goal;
@@ -393,7 +648,7 @@ export class CatchUp {
   }
 
   /** Ends the catch-up, because no usable peer is ahead. */
-  #finishCatchUp(host: CatchUpHost): void {
+  #finishCatchUp(host: SchedulerHost): void {
     if (this.#isAnnounced) host.out.events.push({ type: 'caught-up', height: host.chainState.height });
     this.#isAnnounced = false;
     this.#behind = null;
@@ -417,7 +672,7 @@ export class CatchUp {
   /**
    * Fetches the certificate of a checkpoint that this replica passed during catch-up, because the window depends on it.
    */
-  #maybeFetchStableCertificate(host: CatchUpHost): void {
+  #maybeFetchStableCertificate(host: SchedulerHost): void {
     if (this.#keepOrExpireCheckpointRequest(host)) return;
     for (const [replica, { status, connected }] of host.peers) {
       if (!connected || status === null || this.#isSkipped(host, replica)) continue;
@@ -434,7 +689,7 @@ export class CatchUp {
   }
 
   /** Asks for the next blocks, or for a checkpoint if no peer serves those blocks fast enough. */
-  #requestBlocksOrCheckpoint(host: CatchUpHost, goal: Height): void {
+  #requestBlocksOrCheckpoint(host: SchedulerHost, goal: Height): void {
     const from = this.#nextHeightToFetch(host);
     const ahead = this.#peersThatDecided(host, from);
     if (ahead.length === 0) return;
@@ -462,7 +717,7 @@ export class CatchUp {
       // [PBFT-CU-3] No peer serves the next blocks, or only too slowly, so fetch a checkpoint.
       this.#shortfall = Math.max(0, this.#shortfall - 1);
       this.#shortfallAt = null;
-      this.#isAnnounced ||= this.#mayTakeCheckpoint(host);
+      this.#isAnnounced ||= this.mayTakeCheckpoint(host);
 
       // The peers take turns, because a liar can waste a transfer without ever being skipped.
       const lastTurn = (peer: ReplicaId): number => this.#checkpointSources.indexOf(peer);
@@ -482,18 +737,13 @@ export class CatchUp {
     return [...peers].sort((a, b) => skippedUntil(a) - skippedUntil(b));
   }
 
-  /** Returns the lowest height whose block is still to be fetched. */
-  #nextHeightToFetch(host: CatchUpHost): Height {
-    return asHeight(Math.max(host.chainState.height, this.#certifiedRun.at(-1)?.block.header.height ?? 0) + 1);
-  }
-
   /** Returns the first height of a range that holds this height. */
   #findRangeStart(height: number): number | undefined {
     return [...this.#ranges].find(([first, { to }]) => first <= height && height <= to)?.[0];
   }
 
   /** Returns the usable peers that have decided this height. */
-  #peersThatDecided(host: CatchUpHost, height: number): ReplicaId[] {
+  #peersThatDecided(host: SchedulerHost, height: number): ReplicaId[] {
     const { headCertificate: head } = host;
     const signers = head !== null && head.height >= height ? head.signatures.map(({ replica }) => replica) : [];
 
@@ -507,7 +757,7 @@ export class CatchUp {
    * [PBFT-CU-6] Adds 1 to the shortfall, at most once in a view timeout. Clears it instead if this replica has gained
    * on the chain since its last checkpoint.
    */
-  #updateShortfall(host: CatchUpHost, believed: Height): void {
+  #updateShortfall(host: SchedulerHost, believed: Height): void {
     if (this.#shortfallAt !== null && host.now - this.#shortfallAt < host.parameters.viewTimeoutMs) return;
     this.#shortfallAt = host.now;
 
@@ -521,7 +771,7 @@ export class CatchUp {
   /**
    * [PBFT-CU-8] Requests the lowest missing ranges, as far as the peers' windows allow. Returns true if it has asked.
    */
-  #requestBlocks(host: CatchUpHost, goal: Height): boolean {
+  #requestBlocks(host: SchedulerHost, goal: Height): boolean {
     const blockBytes = this.#expectedBlockBytes(host);
     const next: number = this.#nextHeightToFetch(host);
     const rangesBefore = this.#ranges.size;
@@ -529,7 +779,7 @@ export class CatchUp {
     // [LINK-21] A miss may mean large blocks on a thin link. So until the next answer, a request is for one block.
     const isProbing = this.#blockBytes === null && this.#latePeers.size > 0;
     const hasDoubled = this.#backoff > 1;
-    const isRecent = ({ at }: BlockRange) => host.now - at < host.parameters.viewTimeoutMs;
+    const isRecent = ({ at }: BlockRange<Answer>) => host.now - at < host.parameters.viewTimeoutMs;
 
     for (let from = next; from <= goal; from = this.#ranges.get(from)!.to + 1) {
       from = this.#findRangeStart(from) ?? from;
@@ -565,7 +815,7 @@ export class CatchUp {
   }
 
   /** [PBFT-CU-10] Repeats slow requests at peers that are idle, the lowest range first. */
-  #hedgeSlowRequests(host: CatchUpHost): void {
+  #hedgeSlowRequests(host: SchedulerHost): void {
     const idle = this.#blockRequests.idlePeers();
     if (idle.length === 0) return;
 
@@ -583,26 +833,26 @@ export class CatchUp {
     }
   }
 
-  #sortedRanges(): [from: number, range: BlockRange][] {
+  #sortedRanges(): [from: number, range: BlockRange<Answer>][] {
     return [...this.#ranges].sort(([a], [b]) => a - b);
   }
 
-  #requestRange(host: CatchUpHost, peer: ReplicaId, from: Height, to: Height): void {
+  #requestRange(host: SchedulerHost, peer: ReplicaId, from: Height, to: Height): void {
     this.#blockRequests.recordSent(peer, from, (to - from + 1) * this.#expectedBlockBytes(host), host.now);
     host.out.send.push({ to: peer, message: { kind: 'fetch-blocks', from, to } });
   }
 
-  #expectedBlockBytes(host: CatchUpHost): number {
+  #expectedBlockBytes(host: SchedulerHost): number {
     return this.#blockBytes ?? Math.max(BLOCK_BYTES_GUESS, host.chainState.head.header.payloadBytes);
   }
 
   /** Returns the usable peers that have decided this height, and have not pruned it. */
-  #peersServing(host: CatchUpHost, height: number): ReplicaId[] {
+  #peersServing(host: SchedulerHost, height: number): ReplicaId[] {
     return this.#peersThatDecided(host, height).filter((peer) => retainsBlock(host, peer, height));
   }
 
   /** [PBFT-CU-7] True if this replica may skip its next block, and take a checkpoint instead. */
-  #mayTakeCheckpoint(host: CatchUpHost): boolean {
+  mayTakeCheckpoint(host: SchedulerHost): boolean {
     // A peer's statement counts after its connection has closed, so that a transfer is not lost.
     const { height } = host.chainState;
     if (peersThatPruned(host, height + 1).length >= host.quorums.oneHonest) return true;
@@ -611,59 +861,46 @@ export class CatchUp {
     return this.#nextBlockProved?.at === height && isNextBlockOverdue(host, this.#nextBlockProved.since);
   }
 
-  #requestCheckpoint(host: CatchUpHost, peer: ReplicaId): void {
+  #requestCheckpoint(host: SchedulerHost, peer: ReplicaId): void {
     this.#checkpointRequest = { peer, at: host.now };
     this.#checkpointSources = [...this.#checkpointSources.filter((other) => other !== peer), peer];
     host.out.send.push({ to: peer, message: { kind: 'fetch-checkpoint' } });
   }
 
   /**
-   * [PBFT-CU-2] Takes an answer with consecutive blocks, and decides those that follow the head. The caller has checked
-   * their hash links and certificates (verify/verify.ts).
+   * Ends the request for the range that begins at `first`, or the oldest request if the answer is empty.
+   * Returns false if the peer owes no such answer.
    */
-  onBlocks(host: CatchUpHost, { sender: peer, message, payload }: Verified<Blocks>): void {
-    const { blocks, tail } = message;
+  tryEndRangeRequest(host: SchedulerHost, peer: ReplicaId, first: Height | undefined, bytes: number): boolean {
     const owed = this.#blockRequests.keysOwedBy(peer);
     // [PBFT-CU-8] [PBFT-B-3] Other blocks may answer a request that has expired, or one from before a restart.
     // If they made this replica skip the peer, its open requests would bring more such answers, without an end.
-    const from = blocks.length === 0 ? owed[0] : owed.find((first) => first === blocks[0]!.block.header.height);
-    if (from === undefined) return;
+    const from = first === undefined ? owed[0] : owed.find((key) => key === first);
+    if (from === undefined) return false;
 
-    this.#recordAnswer(host, this.#blockRequests, peer, from, payload.length);
-    if (tail !== null) this.#actions.onCertificate(tail.certificate);
-
-    // Only the blocks below the first unproved one are of use.
-    const firstUnproved = unprovableBlocksIn(message)[0]?.block.header.height ?? from + blocks.length;
-    const count = firstUnproved - from;
-    if (count === 0) {
-      this.#skipPeer(host, peer);
-    } else {
-      this.#blockBytes = Math.ceil(payload.length / blocks.length);
-      this.#largestBytes = Math.max(this.#largestBytes, ...blocks.map(({ block }) => block.header.payloadBytes));
-
-      // An overdue answer has no range. It is kept all the same, because a second request may be just as slow.
-      const hasRoom =
-        this.#ranges.has(from) || from <= this.#nextHeightToFetch(host) || this.#ranges.size < 2 * RANGES_MAX;
-      if (hasRoom)
-        this.#ranges.set(from, {
-          to: asHeight(from + count - 1),
-          at: host.now,
-          answer: { peer, blocks: blocks.slice(0, count), tailCertificate: tail?.certificate ?? null },
-        });
-    }
-
-    this.#decideRanges(host);
+    this.#recordAnswer(host, this.#blockRequests, peer, from, bytes);
+    return true;
   }
 
-  /** Decides the answers that follow the head, and forgets the ranges that are decided or no longer requested. */
-  #decideRanges(host: CatchUpHost): void {
+  /** Keeps an answer until the blocks below it have arrived, if there is room. */
+  bufferAnswer(host: SchedulerHost, { from, count, meanBytes, largestBytes }: AnswerExtent, answer: Answer): void {
+    this.#blockBytes = meanBytes;
+    this.#largestBytes = Math.max(this.#largestBytes, largestBytes);
+
+    // An overdue answer has no range. It is kept all the same, because a second request may be just as slow.
+    const hasRoom =
+      this.#ranges.has(from) || from <= this.#nextHeightToFetch(host) || this.#ranges.size < 2 * RANGES_MAX;
+    if (hasRoom) this.#ranges.set(from, { to: asHeight(from + count - 1), at: host.now, answer });
+  }
+
+  /** Passes on the answers that follow the head, and forgets the ranges that are decided or no longer requested. */
+  drainDueAnswers(host: SchedulerHost, decide: (answer: Answer) => void): void {
     const requested = this.#blockRequests.openKeys();
-    this.#certifiedRun = this.#certifiedRun.filter(({ block }) => block.header.height > host.chainState.height);
 
     for (const [from, { to, answer }] of this.#sortedRanges()) {
       const next = this.#nextHeightToFetch(host);
       if (answer !== null && from <= next) {
-        this.#decideFetchedBlocks(host, answer);
+        decide(answer);
         this.#ranges.delete(from);
         continue;
       }
@@ -673,89 +910,48 @@ export class CatchUp {
     }
   }
 
-  /** Appends the answer's blocks to the certified run, and decides the run whenever a certificate completes it. */
-  #decideFetchedBlocks(host: CatchUpHost, { peer, blocks, tailCertificate }: RangeAnswer): void {
-    for (const { block, certificate } of blocks) {
-      const { height, parent } = block.header;
-      if (height < this.#nextHeightToFetch(host)) continue;
-
-      const previous = this.#certifiedRun.at(-1)?.block ?? host.chainState.head;
-      if (!equalBytes(parent, previous.hash)) {
-        host.out.refuse(peer, 'blocks', 'blocks-not-linked');
-        return this.#skipPeer(host, peer);
-      }
-
-      // Each block lowers the shortfall by its share of a full answer (PBFT-CU-6).
-      if (this.#shortfall > 0) {
-        const share = Math.max(1 / BLOCKS_PER_REQUEST, certifiedBlockBytes({ block, certificate }) / PAYLOAD_BYTES_MAX);
-        this.#shortfall = Math.max(0, this.#shortfall - share * REQUESTS_PER_FULL_ANSWER);
-      }
-
-      this.#progressAt = host.now;
-      this.#certifiedRun.push({ block, tailCertificate });
-
-      // The block's certificate may have come as the tail of an earlier answer.
-      const proof =
-        certificate ??
-        this.#certifiedRun.find((each) => each.tailCertificate && equalBytes(each.tailCertificate.hash, block.hash))
-          ?.tailCertificate;
-      if (!proof) continue;
-
-      for (const each of this.#certifiedRun.splice(0))
-        this.#actions.decideFetched(each.block, each.block === block ? proof : null);
+  /** Notes the progress that a block brings, if the block extends the chain. */
+  recordFetchedBlock(host: SchedulerHost, fetched: Blocks['blocks'][number]): void {
+    // Each block lowers the shortfall by its share of a full answer (PBFT-CU-6).
+    if (this.#shortfall > 0) {
+      const share = Math.max(1 / BLOCKS_PER_REQUEST, certifiedBlockBytes(fetched) / PAYLOAD_BYTES_MAX);
+      this.#shortfall = Math.max(0, this.#shortfall - share * REQUESTS_PER_FULL_ANSWER);
     }
+
+    this.#progressAt = host.now;
   }
 
-  /**
-   * Takes a peer's stable checkpoint. If it is above the head and this replica may skip to it, begins to fetch its
-   * state.
-   */
-  onCheckpointProof(host: CatchUpHost, signed: Verified<CheckpointProof>): void {
-    if (this.#checkpointRequest?.peer !== signed.sender) return;
+  /** Ends the request for a checkpoint. Returns false if this peer was not asked. */
+  tryEndCheckpointRequest(peer: ReplicaId): boolean {
+    if (this.#checkpointRequest?.peer !== peer) return false;
+
     this.#checkpointRequest = null;
+    return true;
+  }
 
-    const { checkpoint, headerBytes } = signed.message;
-    const header = decodeHeader(headerBytes);
-    const isHeaderValid =
-      header !== undefined &&
-      equalBytes(blockHash(host.sha256, headerBytes), checkpoint.hash) &&
-      header.height === checkpoint.height;
-    if (!isHeaderValid) {
-      host.out.refuse(signed.sender, 'checkpoint-proof', 'checkpoint-header-mismatch');
-      return this.#skipPeer(host, signed.sender);
-    }
+  skipPeerIfBehind(host: SchedulerHost, peer: ReplicaId): void {
+    if (this.#targetHeight(host) > host.chainState.height) this.skipPeer(host, peer);
+  }
 
-    // A checkpoint at or below the head may become stable here, but does not help a replica that is behind.
-    if (checkpoint.height <= host.chainState.height) {
-      host.checkpoints.learnStable(host, checkpoint);
-      if (this.#targetHeight(host) > host.chainState.height) this.#skipPeer(host, signed.sender);
-      return;
-    }
-
+  /** Returns true if the state of this checkpoint above the head is to be fetched. Otherwise skips its sender. */
+  tryBeginTransfer(host: SchedulerHost, peer: ReplicaId, height: Height): boolean {
     // The checkpoint proves that the next block exists, so the deadline for that block begins (PBFT-CU-7).
     if (this.#nextBlockProved?.at !== host.chainState.height)
       this.#nextBlockProved = { since: host.now, at: host.chainState.height };
-    if (!this.#mayTakeCheckpoint(host)) return this.#skipPeer(host, signed.sender);
 
     // [PBFT-CU-5] An old checkpoint is refused, because only the sender might still have its state.
-    const isOutdated = checkpoint.height + host.parameters.checkpointInterval < highestHonestClaim(host, 'stable');
-    if (isOutdated) return this.#skipPeer(host, signed.sender);
-
-    this.#transfer = {
-      certificate: checkpoint,
-      header,
-      headerBytes: Uint8Array.from(headerBytes),
-      chunks: new Map(),
-      chunkBytes: null,
-      silentPeers: new Set(),
-    };
+    const isOutdated = height + host.parameters.checkpointInterval < highestHonestClaim(host, 'stable');
+    if (!this.mayTakeCheckpoint(host) || isOutdated) {
+      this.skipPeer(host, peer);
+      return false;
+    }
 
     this.#chunkRequests = new OpenRequests();
-    this.#requestChunks(host, this.#transfer);
+    return true;
   }
 
   /** [PBFT-CU-3] Requests the missing chunks of the state, several at a time and spread over the peers. */
-  #requestChunks(host: CatchUpHost, transfer: Transfer): void {
+  requestChunks(host: SchedulerHost, transfer: TransferProgress): 'fetching' | 'dropped' {
     for (const peer of this.#expireRequests(host, this.#chunkRequests)) transfer.silentPeers.add(peer);
 
     // [CHP-11] An auxiliary does not have the state, so a request to it would only wait for its deadline.
@@ -763,8 +959,9 @@ export class CatchUp {
     const peers = [...host.peers].flatMap(([id, { connected }]) => (connected && isSource(id) ? id : []));
     const asked = new Set(this.#chunkRequests.openKeys());
     if (peers.every((peer) => transfer.silentPeers.has(peer))) {
-      if (asked.size === 0) this.#dropTransfer(host);
-      return;
+      if (asked.size > 0) return 'fetching';
+      this.#dropTransfer(host);
+      return 'dropped';
     }
 
     // The buckets of sessions have similar sizes. Chunk 0 tells nothing about them, so it comes last.
@@ -776,7 +973,7 @@ export class CatchUp {
       const busy = this.#chunkRequests.busyPeers();
       const usable = peers.filter((peer) => !transfer.silentPeers.has(peer) || !busy.includes(peer));
       const source = this.#chunkRequests.firstPeerWithRoom(this.#rankChunkSources(transfer, rotated(usable, chunk)));
-      if (source === undefined) return;
+      if (source === undefined) break;
 
       this.#chunkRequests.recordSent(source.peer, chunk, bytes, host.now);
       host.out.send.push({
@@ -784,14 +981,14 @@ export class CatchUp {
         message: { kind: 'fetch-state', height: transfer.certificate.height, chunk },
       });
     }
+    return 'fetching';
   }
 
   /**
    * [PBFT-CU-5] Gives up a checkpoint that perhaps no peer has any more. A liar may have chosen that checkpoint, so the
    * missed chunks prove nothing about the other peers. After one view timeout, all peers are equally usable again.
    */
-  #dropTransfer(host: CatchUpHost): void {
-    this.#transfer = null;
+  #dropTransfer(host: SchedulerHost): void {
     const retryAt = plus.millis(host.now, host.parameters.viewTimeoutMs);
     for (const peer of host.peers.keys()) this.#skippedUntil.set(peer, retryAt);
   }
@@ -800,7 +997,7 @@ export class CatchUp {
    * [PBFT-CU-3] After a miss, puts the peers that deliver first, and the silent ones last.
    * A deadline can outlast a skip, so two silent peers could otherwise get the last chunk in turns for ever.
    */
-  #rankChunkSources({ silentPeers }: Transfer, peers: readonly ReplicaId[]): readonly ReplicaId[] {
+  #rankChunkSources({ silentPeers }: TransferProgress, peers: readonly ReplicaId[]): readonly ReplicaId[] {
     if (silentPeers.size === 0) return peers;
 
     const rank = (peer: ReplicaId): number =>
@@ -808,70 +1005,53 @@ export class CatchUp {
     return [...peers].sort((a, b) => rank(a) - rank(b));
   }
 
-  /** Verifies a chunk against the checkpoint's digest, and installs the state when all chunks are here. */
-  onStateChunk(host: CatchUpHost, signed: Verified<StateChunk>): void {
-    const transfer = this.#transfer;
-    const { height, chunk, bytes, proof } = signed.message;
-    if (transfer === null || height !== transfer.certificate.height) return;
-    if (!this.awaitsChunk(chunk, signed.sender)) return;
-
-    this.#recordAnswer(host, this.#chunkRequests, signed.sender, chunk, bytes.length);
-    const leaf = leafHash(host.sha256, bytes);
-    const root = transfer.certificate.stateDigest;
-    const isProved = verifyInclusion({ sha256: host.sha256, leaf, index: chunk, size: STATE_CHUNKS, proof, root });
-
-    if (!isProved) {
-      host.out.refuse(signed.sender, 'state-chunk', 'state-chunk-proof');
-      this.#skipPeer(host, signed.sender);
-      // Move this peer's other requests to other peers, so that a liar costs one chunk.
-      // A peer that is only late may still deliver.
-      this.#chunkRequests.cancel(signed.sender);
-      transfer.silentPeers.add(signed.sender);
-    } else {
-      transfer.chunks.set(chunk, Uint8Array.from(bytes));
-      transfer.chunkBytes = Math.max(transfer.chunkBytes ?? 0, bytes.length);
-      transfer.silentPeers.delete(signed.sender);
-      this.#progressAt = host.now;
-    }
-
-    if (transfer.chunks.size < STATE_CHUNKS) return this.#requestChunks(host, transfer);
-    this.#finishTransfer(host, transfer);
+  endChunkRequest(host: SchedulerHost, peer: ReplicaId, chunk: number, bytes: number): void {
+    this.#recordAnswer(host, this.#chunkRequests, peer, chunk, bytes);
   }
 
-  /** Installs the complete state, unless blocks that have arrived meanwhile make the checkpoint unnecessary. */
-  #finishTransfer(host: CatchUpHost, transfer: Transfer): void {
-    this.#transfer = null;
+  recordFalseChunk(host: SchedulerHost, transfer: TransferProgress, peer: ReplicaId): void {
+    this.skipPeer(host, peer);
+    // Move this peer's other requests to other peers, so that a liar costs one chunk.
+    // A peer that is only late may still deliver.
+    this.#chunkRequests.cancel(peer);
+    transfer.silentPeers.add(peer);
+  }
+
+  recordTrueChunk(host: SchedulerHost, transfer: TransferProgress, peer: ReplicaId, bytes: number): void {
+    transfer.chunkBytes = Math.max(transfer.chunkBytes ?? 0, bytes);
+    transfer.silentPeers.delete(peer);
+    this.#progressAt = host.now;
+  }
+
+  endTransfer(transfer: TransferProgress): void {
     // A liar may have chosen a checkpoint that only it still has, and must not choose the next one too (PBFT-CU-5).
     for (const peer of transfer.silentPeers) this.#skippedUntil.delete(peer);
+  }
 
-    if (transfer.certificate.height <= host.chainState.height || !this.#mayTakeCheckpoint(host)) return;
-
+  /** Notes that the state of the checkpoint at this height is the new head. */
+  recordInstalled(host: SchedulerHost, height: Height): void {
     this.#shortfall = 0;
-    this.#actions.installState(transfer);
-    this.#installed = { height: transfer.certificate.height, trustedHeight: this.trustedHeight(host) };
-    host.out.events.push({ type: 'checkpoint-installed', height: transfer.certificate.height });
+    this.#installed = { height, trustedHeight: this.trustedHeight(host) };
   }
 
   /** Returns the open requests and the time of the last progress. Null unless this replica is behind. */
-  explain(host: RequestHost): CatchUpView | null {
+  explain(host: RequestHost, transfer: TransferProgress | null): CatchUpView | null {
     if (this.#progressAt === null) return null;
 
-    const transfer = this.#transfer;
     const asked = [
       this.#checkpointRequest?.peer,
       ...(transfer === null ? this.#blockRequests : this.#chunkRequests).busyPeers(),
     ];
     return {
       since: this.#progressAt,
-      what: this.#fetching,
+      what: transfer === null ? this.#fetching : 'state',
       asked: [...new Set(asked)].filter((peer) => peer !== undefined),
       skipped: [...this.#skippedUntil.keys()].filter((peer) => this.#isSkipped(host, peer)),
       chunks: transfer === null ? null : { have: transfer.chunks.size, need: STATE_CHUNKS },
     };
   }
 
-  get #fetching(): CatchUpView['what'] {
-    if (this.#transfer !== null) return 'state';
+  get #fetching(): 'blocks' | 'checkpoint' {
     return this.#checkpointRequest === null ? 'blocks' : 'checkpoint';
   }
 
@@ -927,7 +1107,7 @@ export class CatchUp {
     return holders.reduce((best, peer) => (unanswered(peer) < unanswered(best) ? peer : best));
   }
 
-  #skipPeer(host: CatchUpHost, peer: ReplicaId): void {
+  skipPeer(host: SchedulerHost, peer: ReplicaId): void {
     this.#skippedUntil.set(peer, plus.millis(host.now, SKIP_TIMEOUTS * host.parameters.viewTimeoutMs));
   }
 
@@ -945,7 +1125,6 @@ export class CatchUp {
       request: this.#checkpointRequest,
       checkpointSources: this.#checkpointSources,
       ranges: this.#ranges,
-      certifiedRun: this.#certifiedRun,
       blockRequests: this.#blockRequests.dump(),
       chunkRequests: this.#chunkRequests.dump(),
       blockBytes: this.#blockBytes,
@@ -956,14 +1135,13 @@ export class CatchUp {
       shortfallAt: this.#shortfallAt,
       shortfall: this.#shortfall,
       owed: this.#nextBlockProved,
-      transfer: this.#transfer,
       unstableSince: this.#unstableSince,
       announced: this.#isAnnounced,
       rotation: this.#rotation,
     };
   }
 
-  load(fields: ReturnType<CatchUp['dump']>): void {
+  load(fields: ReturnType<FetchScheduler<Answer>['dump']>): void {
     this.#wantedBlocks = fields.wants;
     this.#unanswered = fields.unanswered;
     this.#skippedUntil = fields.skippedUntil;
@@ -972,7 +1150,6 @@ export class CatchUp {
     this.#checkpointRequest = fields.request;
     this.#checkpointSources = fields.checkpointSources;
     this.#ranges = fields.ranges;
-    this.#certifiedRun = fields.certifiedRun;
     this.#blockRequests.load(fields.blockRequests);
     this.#chunkRequests.load(fields.chunkRequests);
     this.#blockBytes = fields.blockBytes;
@@ -983,7 +1160,6 @@ export class CatchUp {
     this.#shortfallAt = fields.shortfallAt;
     this.#shortfall = fields.shortfall;
     this.#nextBlockProved = fields.owed;
-    this.#transfer = fields.transfer;
     this.#unstableSince = fields.unstableSince;
     this.#isAnnounced = fields.announced;
     this.#rotation = fields.rotation;
@@ -1005,11 +1181,11 @@ function rotated(peers: readonly ReplicaId[], rotation: number): ReplicaId[] {
 }
 
 /** Returns the peers that have said that they have pruned this block. [CHP-11] An auxiliary does not count. */
-const peersThatPruned = ({ peers, chainState: { document } }: CatchUpHost, height: number) =>
+const peersThatPruned = ({ peers, chainState: { document } }: SchedulerHost, height: number) =>
   [...peers].flatMap(([id, peer]) => ((peer.status?.lowest ?? 0) > height && !isAuxiliaryIn(document, id) ? peer : []));
 
 /** True unless the peer has said that it has pruned this block. */
-const retainsBlock = ({ peers }: CatchUpHost, peer: ReplicaId, height: number): boolean =>
+const retainsBlock = ({ peers }: SchedulerHost, peer: ReplicaId, height: number): boolean =>
   (peers.get(peer)?.status?.lowest ?? 0) <= height;
 
 /**
@@ -1020,7 +1196,7 @@ const blockTransitMs = ({ peers, chainState, parameters }: RequestHost): number 
   Math.floor(Math.min(parameters.viewTimeoutMs / 2, transferMs(peers.size * chainState.head.header.payloadBytes)));
 
 /** True if a peer that has the next block would have delivered it by now. */
-const isNextBlockOverdue = ({ now, quorums, parameters }: CatchUpHost, since: Millis): boolean =>
+const isNextBlockOverdue = ({ now, quorums, parameters }: SchedulerHost, since: Millis): boolean =>
   now - since >= (DELIVERY_TIMEOUTS + quorums.f) * parameters.viewTimeoutMs;
 
 /** Returns the highest value that the status of at least one honest, connected peer reaches. */

@@ -346,6 +346,7 @@ const NOT_DUMPED: Readonly<Record<string, readonly string[]>> = {
   VoteBox: ['epoch', 'quorums'],
   Checkpoints: ['quorums', 'interval', 'start'],
   CatchUp: ['actions'],
+  FetchScheduler: ['nextHeightToFetch'],
   // The cache of `cachingCrypto` holds only facts about bytes, so it changes no result.
   ChainState: ['crypto', 'cachingCrypto', 'sha256', 'genesis', 'mayBeEmpty', 'stateDigest', 'successor', 'forgottenAt'],
   Mempool: ['bytes', 'cost', 'sources', 'controls', 'limits'],
