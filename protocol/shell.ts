@@ -20,6 +20,7 @@
 //   deliver.ts              the decided block goes to the log and the application, and the bundle leaves the mempool
 //   checkpoints.ts          at intervals the replicas sign a digest of their state
 //   catch-up.ts             a replica that has missed blocks fetches them, or fetches a checkpoint
+//   fetch-scheduler.ts      that replica chooses the peers and the deadlines
 //   budget.ts               its peers answer within their budgets
 //
 // engine/start.ts and engine/recover.ts start a core from its log. engine/observer.ts follows a chain without a core.

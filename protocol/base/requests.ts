@@ -1,5 +1,5 @@
-// Tracks the open requests of a replica that catches up (engine/catch-up.ts): which peer owes which blocks or state
-// chunks, whether a peer may be asked for more, and when an answer is overdue.
+// Tracks the open requests of a replica that catches up (engine/fetch-scheduler.ts): which peer owes which blocks or
+// state chunks, whether a peer may be asked for more, and when an answer is overdue.
 //
 // Each peer has a window of expected bytes, which follows the delay of its answers (send-window.ts). So a long path is
 // kept busy, and a thin uplink keeps room for ordering (LINK-20).
@@ -8,7 +8,7 @@
 // too short for a slow link would discard every answer. The deadline also follows the measured answers, as TCP's does
 // (RFC 6298). Otherwise a replica whose answers are all slow would repeat its requests, and so make them slower still.
 // On a thin link of its own, a replica may have no answer to measure yet. So misses also double the deadline, as
-// TCP's backoff does. catch-up.ts keeps that factor, because blocks and chunks share the link.
+// TCP's backoff does. fetch-scheduler.ts keeps that factor, because blocks and chunks share the link.
 
 import { QUEUE_MS, SendWindow, transferMs } from './send-window.ts';
 import type { Millis, ReplicaId } from './types.ts';

@@ -49,7 +49,7 @@ const targets = [
   /^protocol\/(app|crash|epoch|paxos|pbft|raft)\/(?!explain)/,
   /^protocol\/base\/(bounds|quorum)\.js$/,
   /^protocol\/(shell|chain\/gaps|chain\/grant|engine\/start)\.js$/,
-  /^protocol\/engine\/(begin-epoch|catch-up|checkpoints|client-sessions|crash-proof|grants|chain-state|observer|recover|votes|wall-clock)\.js$/,
+  /^protocol\/engine\/(begin-epoch|catch-up|checkpoints|client-sessions|crash-proof|fetch-scheduler|grants|chain-state|observer|recover|votes|wall-clock)\.js$/,
   /^protocol\/verify\/(conflict|epoch-chain|evidence|place|verify.*)\.js$/,
   /^keys\/guard\/(guard|rules|marks|pledges|sign-state|slots)\.js$/,
   // Not the disk in memory, which only tests and the simulator use, and not the words of errors.
