@@ -124,10 +124,6 @@ const rootsMax = 4096;
 const PURGES_PER_WRITE_MAX = 16;
 /** A volume holds at least this many segments, so that sealing and pruning need only a small part of it. */
 const SEGMENTS_PER_VOLUME_MIN = 32;
-/** A long deletion is interrupted by a compaction after this many bytes. */
-const UNRECLAIMED_BYTES_MAX = 256 << 20;
-/** The columns that are ordered by height, and lose records when a block is pruned. */
-const PURGED_COLUMNS = ['body', 'decided', 'header', 'bundles'] as const;
 
 /**
  * Opens the log and checks it (LOG-2 to LOG-5). Throws StorageError: `storage-damaged`, `storage-lost-writes`,
@@ -166,6 +162,7 @@ class Log implements LogStore {
   readonly #sealer: Sealer | undefined;
   readonly #damageTracker: DamageTracker;
   readonly #sizeLimit: LogSizeLimit;
+  readonly #pruner: Pruner;
   /** The reads that run now. */
   readonly #reads = new Set<Promise<unknown>>();
   /**
@@ -185,10 +182,6 @@ class Log implements LogStore {
   readonly #bundleLists = new BundleLists();
   #position: LogPosition;
   #floor: number;
-  #retainMin = 0;
-  #retainFrom: number | undefined;
-  #pruneBelow = { height: 0, overridesPins: false };
-  #isCatchingUp = false;
   #isWriting = false;
   /**
    * Resolves when the last write batch has ended. The write batches of `write`, `fill` and `prune` run one after
@@ -200,12 +193,6 @@ class Log implements LogStore {
   #failure: unknown;
   #failed = false;
   #closing: Promise<void> | undefined;
-  #housekeeping: Promise<void> | undefined;
-  #purge: Purge | undefined;
-  /** Counts the fills, because each makes a planned deletion incomplete. */
-  #fillCount = 0;
-  /** Begins at 0, because an earlier process may have left deleted blocks on the disk. */
-  #unreclaimed = { from: 0, bytes: 0 };
 
   constructor(
     kv: KeyValueStore,
@@ -241,9 +228,19 @@ class Log implements LogStore {
       read: (read) => this.#runRead(read),
       wakeSealer: () => this.#sealer?.wake(),
     });
+    this.#pruner = new Pruner(state, options, {
+      kv,
+      view: this.#readView,
+      pins: this.#pins,
+      damageTracker: this.#damageTracker,
+      assertUsable: () => this.#assertUsable(),
+      isClosing: () => this.#closing !== undefined,
+      lastBatch: () => this.#lastBatch,
+      writeEmptyBatch: () => this.#enqueueBatch(() => this.#writeRecords([])),
+    });
     this.#sizeLimit = new LogSizeLimit({ view: this.#readView, catalog }, (read) => this.#runRead(read));
     this.#sealer = catalog === undefined || options.keepsSegments ? undefined : this.#createSealer(catalog);
-    this.#maybeStartHousekeeping();
+    this.#pruner.maybeStartHousekeeping();
   }
 
   #createSealer(catalog: SegmentCatalog): Sealer {
@@ -261,8 +258,8 @@ class Log implements LogStore {
           return this.#commitBatch(batch, { batch, decided: [], certified: new Map() });
         }),
       awaitReads: () => Promise.allSettled(this.#reads),
-      retainedFrom: () => this.#retainedFrom,
-      prunableBelow: () => this.#prunableBelow,
+      retainedFrom: () => this.#pruner.retainedFrom,
+      prunableBelow: () => this.#pruner.prunableBelow,
       pinnedCheckpoints: () => this.#pins.expireAndListHeights(this.#state.head),
     });
   }
@@ -317,7 +314,7 @@ class Log implements LogStore {
       // During catch-up a write waits for pruning and sealing. A write with a promise never waits, because a vote
       // depends on that write.
       const hasPromise = records.some(({ type }) => type === 'accepted' || type === 'hard-state');
-      if (this.#isCatchingUp && !hasPromise) await this.#awaitHousekeeping();
+      if (this.#pruner.isCatchingUp && !hasPromise) await this.#awaitHousekeeping();
       return await this.#enqueueBatch(() => this.#writeRecords(records));
     } finally {
       this.#isWriting = false;
@@ -327,7 +324,7 @@ class Log implements LogStore {
   /** Lets pruning and sealing make room for the next blocks. Ignores their errors: a lasting cause fails the write. */
   async #awaitHousekeeping(): Promise<void> {
     for (let batches = 0; batches < PURGES_PER_WRITE_MAX; batches++) {
-      const hasPurged = await this.#purgeNextBatch().catch(() => false);
+      const hasPurged = await this.#pruner.purgeNextBatch().catch(() => false);
       if (!hasPurged) break;
     }
 
@@ -362,12 +359,11 @@ class Log implements LogStore {
     this.#assertUsable();
     await this.#enqueueBatch(async () => {
       const batch = new Batch();
-      this.#addPurge(batch);
+      this.#pruner.addPurge(batch);
       for (const { size, hashes } of frontiers) batch.put(keys.tree(size), ...hashes);
       await this.#commitBatch(batch, addFilledBlocks(batch, this.#state, blocks, this.#missingOrDamaged));
-      this.#fillCount += 1;
-      this.#purge = undefined;
-      this.#maybeStartHousekeeping();
+      this.#pruner.discardPlan();
+      this.#pruner.maybeStartHousekeeping();
     });
 
     for (const range of repairs) await this.#finishRepair(range, sealedBefore);
@@ -471,20 +467,8 @@ class Log implements LogStore {
     }
   }
 
-  /** Deletes the next blocks in a write batch of their own. Returns false if the retention allows no more. */
-  async #purgeNextBatch(): Promise<boolean> {
-    await this.#housekeeping;
-    this.#assertUsable();
-    if (this.#state.bounds.purged >= this.#retainedFrom) return false;
-
-    if (this.#purge === undefined) await this.#planPurge();
-    this.#assertUsable();
-    await this.#enqueueBatch(() => this.#writeRecords([]));
-    return true;
-  }
-
   async prune(): Promise<void> {
-    while (await this.#purgeNextBatch());
+    while (await this.#pruner.purgeNextBatch());
 
     const sealer = this.#sealer;
     await sealer?.runExclusively(() => sealer.removePrunedFiles());
@@ -517,14 +501,8 @@ class Log implements LogStore {
     );
   }
 
-  async reclaim(): Promise<void> {
-    await this.#housekeeping;
-    this.#assertUsable();
-
-    // Pruning sealed blocks leaves nothing in the engine, and a needless compaction could fill the volume.
-    const mayHaveGarbage = this.#unreclaimed.bytes > 0 || this.#readView.sealed.length === 0;
-    if (mayHaveGarbage && this.#unreclaimed.from < this.#state.bounds.purged)
-      await this.#compactColumns(PURGED_COLUMNS);
+  reclaim(): Promise<void> {
+    return this.#pruner.reclaim();
   }
 
   /** Runs the write batch after the earlier ones, and at once if there are none. */
@@ -557,7 +535,7 @@ class Log implements LogStore {
   }
 
   retainAtLeast(blocks: number): void {
-    this.#retainMin = blocks;
+    this.#pruner.retainAtLeast(blocks);
   }
 
   async findLowestWithin(bytesMax: number): Promise<number> {
@@ -567,15 +545,15 @@ class Log implements LogStore {
   }
 
   pruneBelow(height: number, { overridesPins } = { overridesPins: false }): void {
-    this.#pruneBelow = { height, overridesPins };
+    this.#pruner.pruneBelow(height, { overridesPins });
   }
 
   retainFrom(height: number): void {
-    this.#retainFrom = height;
+    this.#pruner.retainFrom(height);
   }
 
   setCatchingUp(isCatchingUp: boolean): void {
-    this.#isCatchingUp = isCatchingUp;
+    this.#pruner.setCatchingUp(isCatchingUp);
   }
 
   pin(owner: PinOwner, height: Height): void {
@@ -583,37 +561,7 @@ class Log implements LogStore {
   }
 
   get wantedFrom(): number {
-    return lowestHeightToKeep(this.#state, this.#retainByLimits, !this.#isCatchingUp);
-  }
-
-  /** The number of blocks below the head that `retainBlocks` and `pruneBelow` both keep. */
-  get #retainByConfig(): number {
-    const { retainBlocks } = this.#options;
-    const fittingBlocks = this.#state.head - this.#pruneBelow.height;
-    return retainBlocks === 'all' ? fittingBlocks : Math.min(retainBlocks, fittingBlocks);
-  }
-
-  get #retainByLimits(): number {
-    const { head } = this.#state;
-    const { height, overridesPins } = this.#pruneBelow;
-    const lowestPin = Math.min(...this.#pins.expireAndListHeights(head));
-    const pinnedFrom = overridesPins ? Math.max(lowestPin, height) : lowestPin;
-    return Math.max(this.#retainMin, this.#retainByConfig, head - pinnedFrom);
-  }
-
-  get #retainedFrom(): number {
-    return this.#lowestIfKeeping(this.#retainByLimits, { keepsStable: !this.#isCatchingUp });
-  }
-
-  get #prunableBelow(): number | null {
-    const awaitsApplication = this.#retainFrom === undefined && this.#options.retainFrom !== undefined;
-    return awaitsApplication ? null : this.#lowestIfKeeping(this.#retainMin, { keepsStable: false });
-  }
-
-  /** Returns the lowest height if the log kept this many blocks, and those of `retainFrom`. */
-  #lowestIfKeeping(blocks: number, { keepsStable }: { keepsStable: boolean }): number {
-    const from = this.#retainFrom ?? this.#options.retainFrom ?? Number.POSITIVE_INFINITY;
-    return lowestHeightToKeep(this.#state, Math.max(blocks, this.#state.head - from), keepsStable);
+    return this.#pruner.wantedFrom;
   }
 
   async recover(): Promise<RecoveredLog> {
@@ -633,7 +581,7 @@ class Log implements LogStore {
   }
 
   readDecidedRange(query: DecidedRangeQuery): Promise<DecidedRange> {
-    if (query.from <= this.#readView.head - this.#retainByConfig) this.#pins.renewBelow(query.from);
+    if (query.from <= this.#readView.head - this.#pruner.retainByConfig) this.#pins.renewBelow(query.from);
     return this.#runRead((reader) => readDecidedRange(reader, query));
   }
 
@@ -702,7 +650,7 @@ class Log implements LogStore {
   close(): Promise<void> {
     this.#closing ??= (async () => {
       await this.#sealer?.close();
-      await Promise.allSettled([this.#lastBatch, this.#housekeeping, ...this.#reads]);
+      await Promise.allSettled([this.#lastBatch, this.#pruner.housekeeping, ...this.#reads]);
       await this.#catalog?.close();
       await this.#kv.close();
     })();
@@ -715,10 +663,10 @@ class Log implements LogStore {
     const checkpointBefore = newestCheckpoint(this.#state);
 
     const applied = await applyRecords(context, records);
-    this.#addPurge(applied.batch);
+    this.#pruner.addPurge(applied.batch);
     await this.#commitBatch(applied.batch, applied);
 
-    this.#maybeStartHousekeeping();
+    this.#pruner.maybeStartHousekeeping();
     this.#sealer?.countWritten(applied.decided.length, applied.batch.journaledBytes);
 
     // A new checkpoint allows the blocks below it to be sealed.
@@ -748,26 +696,6 @@ class Log implements LogStore {
     this.#readView.head = this.#state.head;
     this.#readView.stable = this.#state.stable;
     this.#position = position;
-  }
-
-  /**
-   * [LOG-8] Adds the deletions that housekeeping has planned, if they are ready and the retention still allows them.
-   */
-  #addPurge(batch: Batch): void {
-    const purge = this.#purge;
-    this.#purge = undefined;
-    const { bounds } = this.#state;
-    if (purge === undefined || purge.to <= bounds.purged) return;
-
-    // A pin or the application may have asked for these blocks since the plan was made.
-    if (purge.to > this.#retainedFrom) return;
-
-    for (const key of purge.deletes) batch.delUnjournaled(key);
-    const gaps = gapsWithout(bounds.gaps, { from: 0, to: purge.to - 1 });
-    this.#state.bounds = { ...bounds, lowest: Math.max(bounds.lowest, purge.to), purged: purge.to, gaps };
-    this.#damageTracker.blocks = gapsWithout(this.#damageTracker.blocks, { from: 0, to: purge.to - 1 });
-    batch.putBounds(this.#state.bounds);
-    this.#unreclaimed.bytes += purge.freedBytes;
   }
 
   #addChunkDeletes(batch: Batch): void {
@@ -813,13 +741,180 @@ class Log implements LogStore {
     }
   }
 
-  /** Plans the next deletions and frees disk space, in the background. Never throws: an error only delays this work. */
-  #maybeStartHousekeeping(): void {
-    if (this.#housekeeping !== undefined || this.#closing !== undefined) return;
+  #readerContext(): ReaderContext {
+    return {
+      kv: this.#kv,
+      sha256: this.#options.sha256,
+      recent: this.#recentBlocks,
+      catalog: this.#catalog,
+      view: this.#readView,
+    };
+  }
 
-    const isPurgeDue = this.#purge === undefined && this.#state.bounds.purged < this.#retainedFrom;
+  #assertUsable(): void {
+    if (this.#failed) throw this.#failure;
+    if (this.#closing !== undefined) throw new StorageError('storage-closed');
+  }
+}
+
+/** A long deletion is interrupted by a compaction after this many bytes. */
+const UNRECLAIMED_BYTES_MAX = 256 << 20;
+/** The columns that are ordered by height, and lose records when a block is pruned. */
+const PURGED_COLUMNS = ['body', 'decided', 'header', 'bundles'] as const;
+
+type PrunerOptions = Pick<LogOptions, 'retainBlocks' | 'retainFrom'> & { readonly segmentBytes: number };
+
+/** The parts of the log that the pruner uses. */
+interface PrunedLog {
+  readonly kv: KeyValueStore;
+  readonly view: { readonly sealed: readonly HeightRange[] };
+  readonly pins: RetentionPins;
+  readonly damageTracker: DamageTracker;
+  /** Throws if the log has failed or is closing. */
+  assertUsable(): void;
+  isClosing(): boolean;
+  /** Resolves when the write batches that run or wait now have ended. */
+  lastBatch(): Promise<unknown>;
+  /** Writes a write batch without records, which takes the planned deletions with it. */
+  writeEmptyBatch(): Promise<unknown>;
+}
+
+class Pruner {
+  readonly #state: LogState;
+  readonly #options: PrunerOptions;
+  readonly #log: PrunedLog;
+  #retainMin = 0;
+  #retainFrom: number | undefined;
+  #pruneBelow = { height: 0, overridesPins: false };
+  #isCatchingUp = false;
+  #housekeeping: Promise<void> | undefined;
+  #purge: Purge | undefined;
+  /** Counts the fills, because each makes a planned deletion incomplete. */
+  #fillCount = 0;
+  /** Begins at 0, because an earlier process may have left deleted blocks on the disk. */
+  #unreclaimed = { from: 0, bytes: 0 };
+
+  constructor(state: LogState, options: PrunerOptions, log: PrunedLog) {
+    this.#state = state;
+    this.#options = options;
+    this.#log = log;
+  }
+
+  /** The planning or compaction that runs now. Never rejects. */
+  get housekeeping(): Promise<void> | undefined {
+    return this.#housekeeping;
+  }
+
+  get isCatchingUp(): boolean {
+    return this.#isCatchingUp;
+  }
+
+  retainAtLeast(blocks: number): void {
+    this.#retainMin = blocks;
+  }
+
+  pruneBelow(height: number, { overridesPins }: { overridesPins: boolean }): void {
+    this.#pruneBelow = { height, overridesPins };
+  }
+
+  retainFrom(height: number): void {
+    this.#retainFrom = height;
+  }
+
+  setCatchingUp(isCatchingUp: boolean): void {
+    this.#isCatchingUp = isCatchingUp;
+  }
+
+  get wantedFrom(): number {
+    return lowestHeightToKeep(this.#state, this.#retainByLimits, !this.#isCatchingUp);
+  }
+
+  /** The number of blocks below the head that `retainBlocks` and `pruneBelow` both keep. */
+  get retainByConfig(): number {
+    const { retainBlocks } = this.#options;
+    const fittingBlocks = this.#state.head - this.#pruneBelow.height;
+    return retainBlocks === 'all' ? fittingBlocks : Math.min(retainBlocks, fittingBlocks);
+  }
+
+  get #retainByLimits(): number {
+    const { head } = this.#state;
+    const { height, overridesPins } = this.#pruneBelow;
+    const lowestPin = Math.min(...this.#log.pins.expireAndListHeights(head));
+    const pinnedFrom = overridesPins ? Math.max(lowestPin, height) : lowestPin;
+    return Math.max(this.#retainMin, this.retainByConfig, head - pinnedFrom);
+  }
+
+  get retainedFrom(): number {
+    return this.#lowestIfKeeping(this.#retainByLimits, { keepsStable: !this.#isCatchingUp });
+  }
+
+  get prunableBelow(): number | null {
+    const awaitsApplication = this.#retainFrom === undefined && this.#options.retainFrom !== undefined;
+    return awaitsApplication ? null : this.#lowestIfKeeping(this.#retainMin, { keepsStable: false });
+  }
+
+  /** Returns the lowest height if the log kept this many blocks, and those of `retainFrom`. */
+  #lowestIfKeeping(blocks: number, { keepsStable }: { keepsStable: boolean }): number {
+    const from = this.#retainFrom ?? this.#options.retainFrom ?? Number.POSITIVE_INFINITY;
+    return lowestHeightToKeep(this.#state, Math.max(blocks, this.#state.head - from), keepsStable);
+  }
+
+  /**
+   * [LOG-8] Adds the deletions that housekeeping has planned, if they are ready and the retention still allows them.
+   */
+  addPurge(batch: Batch): void {
+    const purge = this.#purge;
+    this.#purge = undefined;
+    const { bounds } = this.#state;
+    if (purge === undefined || purge.to <= bounds.purged) return;
+
+    // A pin or the application may have asked for these blocks since the plan was made.
+    if (purge.to > this.retainedFrom) return;
+
+    for (const key of purge.deletes) batch.delUnjournaled(key);
+    const gaps = gapsWithout(bounds.gaps, { from: 0, to: purge.to - 1 });
+    this.#state.bounds = { ...bounds, lowest: Math.max(bounds.lowest, purge.to), purged: purge.to, gaps };
+    this.#log.damageTracker.blocks = gapsWithout(this.#log.damageTracker.blocks, { from: 0, to: purge.to - 1 });
+    batch.putBounds(this.#state.bounds);
+    this.#unreclaimed.bytes += purge.freedBytes;
+  }
+
+  /** Forgets the planned deletion, and the one that is being planned. Call this after a fill. */
+  discardPlan(): void {
+    this.#fillCount += 1;
+    this.#purge = undefined;
+  }
+
+  /** Deletes the next blocks in a write batch of their own. Returns false if the retention allows no more. */
+  async purgeNextBatch(): Promise<boolean> {
+    await this.#housekeeping;
+    this.#log.assertUsable();
+    if (this.#state.bounds.purged >= this.retainedFrom) return false;
+
+    if (this.#purge === undefined) await this.#planPurge();
+    this.#log.assertUsable();
+    await this.#log.writeEmptyBatch();
+    return true;
+  }
+
+  /** Frees the disk space of all deleted blocks. */
+  async reclaim(): Promise<void> {
+    await this.#housekeeping;
+    this.#log.assertUsable();
+
+    // Pruning sealed blocks leaves nothing in the engine, and a needless compaction could fill the volume.
+    const mayHaveGarbage = this.#unreclaimed.bytes > 0 || this.#log.view.sealed.length === 0;
+    if (mayHaveGarbage && this.#unreclaimed.from < this.#state.bounds.purged)
+      await this.#compactColumns(PURGED_COLUMNS);
+  }
+
+  /** Plans the next deletions and frees disk space, in the background. Never throws: an error only delays this work. */
+  maybeStartHousekeeping(): void {
+    if (this.#housekeeping !== undefined || this.#log.isClosing()) return;
+
+    const isPurgeDue = this.#purge === undefined && this.#state.bounds.purged < this.retainedFrom;
     // A compaction needs room for a copy of the blocks that stay in its tables, so it waits for a long deletion.
-    const isDeletionLong = this.#retainedFrom - this.#state.bounds.purged > purgeHeightsMax;
+    const isDeletionLong = this.retainedFrom - this.#state.bounds.purged > purgeHeightsMax;
     const isReclaimDue =
       this.#unreclaimed.bytes >= (isDeletionLong ? UNRECLAIMED_BYTES_MAX : this.#options.segmentBytes);
     if (!isPurgeDue && !isReclaimDue) return;
@@ -840,7 +935,7 @@ class Log implements LogStore {
 
   async #planPurge(): Promise<void> {
     const fills = this.#fillCount;
-    const purge = await planPurge(this.#kv, this.#state, this.#retainedFrom);
+    const purge = await planPurge(this.#log.kv, this.#state, this.retainedFrom);
     if (fills === this.#fillCount) this.#purge = purge;
   }
 
@@ -850,22 +945,7 @@ class Log implements LogStore {
     const to = this.#state.bounds.purged;
     this.#unreclaimed = { from: to, bytes: 0 };
     // The last of the deletions may not be durable yet.
-    await this.#lastBatch;
-    for (const name of columns) await this.#kv.reclaim(keys.at(name, from), keys.at(name, to));
-  }
-
-  #readerContext(): ReaderContext {
-    return {
-      kv: this.#kv,
-      sha256: this.#options.sha256,
-      recent: this.#recentBlocks,
-      catalog: this.#catalog,
-      view: this.#readView,
-    };
-  }
-
-  #assertUsable(): void {
-    if (this.#failed) throw this.#failure;
-    if (this.#closing !== undefined) throw new StorageError('storage-closed');
+    await this.#log.lastBatch();
+    for (const name of columns) await this.#log.kv.reclaim(keys.at(name, from), keys.at(name, to));
   }
 }
