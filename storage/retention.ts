@@ -7,7 +7,7 @@
 //
 // Sealed blocks have no keys to delete. The lowest height passes them, and segments/sealer.ts then unlinks their file.
 //
-// This file only plans, in the background. log-store.ts adds a plan to its next write batch, together with the new
+// This file only plans, in the background. pruner.ts adds a plan to the next write batch, together with the new
 // lowest height, so a crash cannot separate the two. A plan covers at most 64 heights, so that no vote waits for a
 // large deletion. A later compaction of the emptied range frees the disk space.
 //

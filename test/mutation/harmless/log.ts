@@ -2,8 +2,8 @@
 
 export const log: Readonly<Record<string, readonly string[]>> = {
   'Only saves work: an old plan deletes what is gone already, and every batch is followed by a new plan.': [
-    'storage/log-store.ts addPurge: purge.to <= bounds.purged => false',
-    'storage/log-store.ts purgeNextBatch: this.#purge === undefined => false',
+    'storage/pruner.ts addPurge: purge.to <= bounds.purged => false',
+    'storage/pruner.ts purgeNextBatch: this.#purge === undefined => false',
   ],
   'The caller has verified the new headers, and the reader the stored ones.': [
     'storage/apply.ts selectProvableBlocks: header !== undefined => true',
