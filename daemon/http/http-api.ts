@@ -199,6 +199,7 @@ export class HttpApi {
   readonly #deliveries: DeliverRoute;
   readonly #heightWaits: HeightWaits;
   readonly #servers: ReadonlyMap<HttpListener, Server>;
+  readonly #slots: ConnectionSlots;
   readonly #acceptors = new Acceptors();
   /** Each function writes one answer to a submission or a waiting reader. Oldest first. */
   readonly #pendingWrites: (() => void)[] = [];
@@ -207,12 +208,8 @@ export class HttpApi {
   readonly #health = new LoopHealth();
   /** Connections whose last request was answered, perhaps before its whole body arrived. */
   readonly #answeredSockets = new WeakSet<Duplex>();
-  /** For each connection, the functions that end its open requests. */
-  readonly #connections = new Map<Duplex, Set<() => void>>();
   /** The POST requests whose answers are not sent yet. */
   readonly #openSubmissions = new Set<Call>();
-  /** Connections without a request, longest idle first. */
-  readonly #idleSockets = new Set<Duplex>();
   /** Requests being answered, by address. */
   readonly #requestQuota: AddressQuota;
   /**
@@ -220,10 +217,6 @@ export class HttpApi {
    * Strangers may reach the first three, which must not take the room of the chain's users.
    */
   readonly #responseMemory: Readonly<Record<'public' | 'probe' | 'metrics' | 'chain', ResponseMemory>>;
-  /** Open requests, without the first two of each connection. */
-  #pipelined = 0;
-  /** When a connection last found no free slot. */
-  #fullAt = Number.NEGATIVE_INFINITY;
   #draining = false;
   #closing: Promise<void> | null = null;
 
@@ -243,6 +236,7 @@ export class HttpApi {
     this.#originPolicy = new OriginPolicy(host, names);
     this.#options = options;
     this.#limits = limits;
+    this.#slots = new ConnectionSlots(limits, options.meter);
     const newResponseMemory = () => new ResponseMemory(this.#limits.answersBytesMax);
     this.#responseMemory = {
       public: newResponseMemory(),
@@ -325,13 +319,13 @@ export class HttpApi {
     );
     server.on('connection', () => {
       // A node with few users never needs the further acceptors.
-      if (this.#connections.size > ACCEPTORS && listener.serves.has('submit'))
+      if (this.#slots.size > ACCEPTORS && listener.serves.has('submit'))
         this.#acceptors.start(server, this.#backlog, (error) => this.#options.onError?.(error, 'listener'));
     });
     server.on('clientError', (error: NodeJS.ErrnoException, socket: Duplex) => {
       // If the request already has its answer, close the connection without a second one.
       if (this.#answeredSockets.has(socket)) socket.destroy();
-      else refuseConnection(error, socket, Boolean(this.#connections.get(socket)?.size));
+      else refuseConnection(error, socket, this.#slots.countOpenRequests(socket) > 0);
     });
     return server;
   }
@@ -339,7 +333,7 @@ export class HttpApi {
   /** Returns a server for HTTP or HTTPS, each of whose connections takes a slot. */
   #createServer(listener: HttpListener, options: ServerOptions): Server {
     const { certificate, gateway, listen } = this.#options;
-    const takeSlot = (socket: Socket) => this.#takeConnectionSlot(socket);
+    const takeSlot = (socket: Socket) => this.#slots.takeSlot(socket);
     if (!certificate || isExemptFromTls(listen, listener)) return createServer(options).on('connection', takeSlot);
 
     return createHttpsServer(options, {
@@ -347,7 +341,7 @@ export class HttpApi {
       budget: gateway.budget,
       handshakeMsMax: this.#limits.requestMsMax,
       takeSlot,
-      releaseSlot: (socket) => this.#releaseConnectionSlot(socket),
+      releaseSlot: (socket) => this.#slots.releaseSlot(socket),
     });
   }
 
@@ -362,7 +356,7 @@ export class HttpApi {
     const { budget } = this.#options.gateway;
     const isQueued = (purpose: 'http' | 'https') =>
       budget.accountOfAddress(addressGroup(address) ?? '', purpose).queuedSteps > 0;
-    return this.#fullAt >= time || isQueued('http') || isQueued('https');
+    return this.#slots.wasFullSince(time) || isQueued('http') || isQueued('https');
   }
 
   /** Refuses new submissions, and makes /readyz report that. Requests in flight are still answered. */
@@ -392,12 +386,8 @@ export class HttpApi {
   }
 
   async #closeServers(): Promise<void> {
-    // Unlike Node's `closeAllConnections`, this also ends unfinished TLS handshakes.
-    const destroyAllSockets = () => {
-      for (const socket of this.#connections.keys()) socket.destroy();
-    };
     const closeServer = async (server: Server) => {
-      const timer = setTimeout(destroyAllSockets, this.#limits.closeMsMax);
+      const timer = setTimeout(() => this.#slots.destroyAll(), this.#limits.closeMsMax);
       const closed = new Promise((resolve) => server.close(resolve).closeIdleConnections());
       await Promise.all([closed, this.#acceptors.close()]);
       clearTimeout(timer);
@@ -407,73 +397,27 @@ export class HttpApi {
     this.#health.close();
   }
 
-  /** The limit for all ports together. */
-  get #socketsMax(): number {
-    return this.#limits.connectionsMax + this.#limits.probeConnectionsMax;
-  }
-
   /** All users may connect at once, after a restart. The system may allow less (net.core.somaxconn). */
   get #backlog(): number {
-    return Math.max(BACKLOG_MIN, this.#socketsMax);
-  }
-
-  #releaseConnectionSlot(socket: Duplex): void {
-    this.#idleSockets.delete(socket);
-    this.#connections.delete(socket);
-    this.#options.meter.gauge('synod_http_connections', this.#connections.size);
-  }
-
-  #takeConnectionSlot(socket: Socket): void {
-    if (this.#connections.size >= this.#limits.connectionsMax) this.#fullAt = performance.now();
-    if (this.#connections.size >= this.#socketsMax) return void socket.destroy();
-    const open = new Set<() => void>();
-    this.#connections.set(socket, open);
-
-    // Close an idle connection to make room.
-    const [longest] = this.#idleSockets;
-    if (this.#isFull && longest !== undefined) {
-      this.#releaseConnectionSlot(longest);
-      longest.destroy();
-    }
-
-    this.#idleSockets.add(socket);
-    this.#options.meter.gauge('synod_http_connections', this.#connections.size);
-    socket.once('close', () => {
-      this.#releaseConnectionSlot(socket);
-      // Node emits no `close` for a pipelined response that still waits for its turn.
-      for (const endRequest of open) endRequest();
-    });
+    return Math.max(BACKLOG_MIN, this.#slots.socketsMax);
   }
 
   /** [HTTP-4] Counts a request until its response or its connection closes. Null if the connection takes no more. */
   #tryOpenCall(request: IncomingMessage, response: ServerResponse): Call | null {
     const { socket } = request;
-    const open = this.#connections.get(socket);
-    if (open === undefined || open.size >= this.#limits.pipelinedMax) return null;
-
-    const pipelined = open.size < 2 ? 0 : 1;
-    if (this.#pipelined + pipelined > this.#limits.pipelinedTotalMax) return null;
-    this.#pipelined += pipelined;
-
-    const address = addressGroup(socket.remoteAddress) ?? '';
-    const call: Call = { request, response, address, owner: new RequestScope(socket), startedAt: performance.now() };
-    const closeCall = () => {
-      if (!open.delete(closeCall)) return;
-      this.#pipelined -= pipelined;
-      if (!socket.destroyed) this.#idleSockets.add(socket);
+    const endRequest = this.#slots.tryOpenRequest(socket, () => {
       call.isClosed = true;
       this.#openSubmissions.delete(call);
       call.releaseAnswer?.();
       this.#runOrDisconnect(response, call.owner.cancel);
-    };
-    open.add(closeCall);
-    if (request.method === 'POST') this.#openSubmissions.add(call);
-    response.on('close', closeCall);
-    return call;
-  }
+    });
+    if (endRequest === null) return null;
 
-  get #isFull(): boolean {
-    return this.#connections.size > this.#limits.connectionsMax;
+    const address = addressGroup(socket.remoteAddress) ?? '';
+    const call: Call = { request, response, address, owner: new RequestScope(socket), startedAt: performance.now() };
+    if (request.method === 'POST') this.#openSubmissions.add(call);
+    response.on('close', endRequest);
+    return call;
   }
 
   /** If the work fails, ends the connection, because a part of the answer may have left. */
@@ -492,7 +436,7 @@ export class HttpApi {
     // A body that nobody reads would keep up to 64 KiB for each waiting request.
     if (request.method !== 'POST') request.resume();
     this.#answeredSockets.delete(socket);
-    this.#idleSockets.delete(socket);
+    this.#slots.markBusy(socket);
 
     const respond = (answer: Reply | Problem) => this.#runOrDisconnect(response, () => this.#respond(call, answer));
     const fail = (error: unknown) => this.#runOrDisconnect(response, () => this.#respondToFailure(call, error));
@@ -583,7 +527,7 @@ export class HttpApi {
    */
   #maybeDiscardBody(request: IncomingMessage, account: TimeAccount): Promise<boolean> | undefined {
     if (request.complete || request.socket.destroyed) return undefined;
-    this.#idleSockets.add(request.socket);
+    this.#slots.markIdle(request.socket);
     return discardBody(request, this.#limits.discardedBytesMax, account);
   }
 
@@ -614,7 +558,7 @@ export class HttpApi {
     // [BUD-3] A token's key counts as an address of its own. Probes are answered whatever else is going on.
     const address = bearer?.clientKey ?? call.address;
     const isProbe = route.role === 'probe' || route.role === 'metrics';
-    const isOverloaded = this.#isFull || !this.#requestQuota.hasRoom(address);
+    const isOverloaded = this.#slots.isFull || !this.#requestQuota.hasRoom(address);
     if (isOverloaded && !isProbe) return httpProblem('busy', 'too many requests at once', { retryAfterSeconds: 1 });
 
     const query = parseQuery(search, route.query);
@@ -686,10 +630,10 @@ export class HttpApi {
   ): Promise<void> {
     const { socket } = request.resume();
     // With more waiting steps than connections, the client sends without waiting for answers.
-    if (account.queuedSteps > this.#socketsMax) socket.destroy();
+    if (account.queuedSteps > this.#slots.socketsMax) socket.destroy();
     if (socket.destroyed) return;
 
-    this.#idleSockets.add(socket);
+    this.#slots.markIdle(socket);
     await account.runWhenSolvent(() => account[price](account.prices.frame)).catch(() => undefined);
   }
 
@@ -725,7 +669,7 @@ export class HttpApi {
       this.#runOrDisconnect(response, () => {
         for (const [name, value] of this.#originPolicy.corsHeaders(request)) response.setHeader(name, value);
         // Closing after this answer would cut off the answers to pipelined requests.
-        const isOnlyRequest = this.#connections.get(request.socket)?.size === 1;
+        const isOnlyRequest = this.#slots.countOpenRequests(request.socket) === 1;
         if (this.#closing !== null && isOnlyRequest) response.setHeader('connection', 'close');
         writeReply(response, reply, discarded);
       });
@@ -798,4 +742,110 @@ function refuseConnection(error: NodeJS.ErrnoException, socket: Duplex, hasOpenR
     `HTTP/1.1 ${status} ${refused.code}\r\ncontent-type: application/json\r\ncontent-length: ${Buffer.byteLength(String(body))}\r\nconnection: close\r\n\r\n${String(body)}`,
     () => socket.destroy(),
   );
+}
+
+class ConnectionSlots {
+  readonly #limits: HttpLimits;
+  readonly #meter: Meter;
+  /** For each connection, the functions that end its open requests. */
+  readonly #connections = new Map<Duplex, Set<() => void>>();
+  /** Connections without a request, longest idle first. */
+  readonly #idleSockets = new Set<Duplex>();
+  /** Open requests, without the first two of each connection. */
+  #pipelined = 0;
+  /** When a connection last found no free slot. */
+  #fullAt = Number.NEGATIVE_INFINITY;
+
+  constructor(limits: HttpLimits, meter: Meter) {
+    this.#limits = limits;
+    this.#meter = meter;
+  }
+
+  /** The number of connections. */
+  get size(): number {
+    return this.#connections.size;
+  }
+
+  /** The limit for all ports together. */
+  get socketsMax(): number {
+    return this.#limits.connectionsMax + this.#limits.probeConnectionsMax;
+  }
+
+  /** True if the spare slots for probes are in use. */
+  get isFull(): boolean {
+    return this.#connections.size > this.#limits.connectionsMax;
+  }
+
+  /** Gives the connection a slot, if need be that of an idle one. Destroys the connection if no slot is left. */
+  takeSlot(socket: Socket): void {
+    if (this.#connections.size >= this.#limits.connectionsMax) this.#fullAt = performance.now();
+    if (this.#connections.size >= this.socketsMax) return void socket.destroy();
+    const open = new Set<() => void>();
+    this.#connections.set(socket, open);
+
+    // Close an idle connection to make room.
+    const [longest] = this.#idleSockets;
+    if (this.isFull && longest !== undefined) {
+      this.releaseSlot(longest);
+      longest.destroy();
+    }
+
+    this.#idleSockets.add(socket);
+    this.#meter.gauge('synod_http_connections', this.#connections.size);
+    socket.once('close', () => {
+      this.releaseSlot(socket);
+      // Node emits no `close` for a pipelined response that still waits for its turn.
+      for (const endRequest of open) endRequest();
+    });
+  }
+
+  releaseSlot(socket: Duplex): void {
+    this.#idleSockets.delete(socket);
+    this.#connections.delete(socket);
+    this.#meter.gauge('synod_http_connections', this.#connections.size);
+  }
+
+  wasFullSince(time: number): boolean {
+    return this.#fullAt >= time;
+  }
+
+  /** From now on, a new connection may displace this one. */
+  markIdle(socket: Duplex): void {
+    this.#idleSockets.add(socket);
+  }
+
+  markBusy(socket: Duplex): void {
+    this.#idleSockets.delete(socket);
+  }
+
+  countOpenRequests(socket: Duplex): number {
+    return this.#connections.get(socket)?.size ?? 0;
+  }
+
+  /**
+   * [HTTP-4] Counts a request, and returns the function that ends it. Null if the connection takes no more requests.
+   * `onEnded` is called once, at the latest when the connection closes.
+   */
+  tryOpenRequest(socket: Duplex, onEnded: () => void): (() => void) | null {
+    const open = this.#connections.get(socket);
+    if (open === undefined || open.size >= this.#limits.pipelinedMax) return null;
+
+    const pipelined = open.size < 2 ? 0 : 1;
+    if (this.#pipelined + pipelined > this.#limits.pipelinedTotalMax) return null;
+    this.#pipelined += pipelined;
+
+    const endRequest = () => {
+      if (!open.delete(endRequest)) return;
+      this.#pipelined -= pipelined;
+      if (!socket.destroyed) this.#idleSockets.add(socket);
+      onEnded();
+    };
+    open.add(endRequest);
+    return endRequest;
+  }
+
+  /** Unlike Node's `closeAllConnections`, this also ends unfinished TLS handshakes. */
+  destroyAll(): void {
+    for (const socket of this.#connections.keys()) socket.destroy();
+  }
 }
