@@ -3,7 +3,7 @@
 // chain: blocks and receipts carry their proofs.
 //
 // This file has the servers, and everything that is the same for all routes. A request passes these steps:
-//   1. Its connection needs a slot. If none is free, the connection that has been idle longest is closed.
+//   1. Its connection needs a slot (connection-slots.ts).
 //      With `http.tls`, the handshake follows (https-server.ts).
 //   2. router.ts finds the route in the table of routes.ts, and origin-policy.ts refuses pages of other sites.
 //   3. The port must serve the route's role, and the role may need a token (access/access.ts).
@@ -65,6 +65,7 @@ import type { AppApi } from './app-api.ts';
 import { discardBody } from './body.ts';
 import { identifyCaller } from './callers.ts';
 import type { CertificateWatcher } from './certificate.ts';
+import { ConnectionSlots } from './connection-slots.ts';
 import { DeliverRoute } from './deliver.ts';
 import { EventStreams } from './events.ts';
 import {
@@ -742,110 +743,4 @@ function refuseConnection(error: NodeJS.ErrnoException, socket: Duplex, hasOpenR
     `HTTP/1.1 ${status} ${refused.code}\r\ncontent-type: application/json\r\ncontent-length: ${Buffer.byteLength(String(body))}\r\nconnection: close\r\n\r\n${String(body)}`,
     () => socket.destroy(),
   );
-}
-
-class ConnectionSlots {
-  readonly #limits: HttpLimits;
-  readonly #meter: Meter;
-  /** For each connection, the functions that end its open requests. */
-  readonly #connections = new Map<Duplex, Set<() => void>>();
-  /** Connections without a request, longest idle first. */
-  readonly #idleSockets = new Set<Duplex>();
-  /** Open requests, without the first two of each connection. */
-  #pipelined = 0;
-  /** When a connection last found no free slot. */
-  #fullAt = Number.NEGATIVE_INFINITY;
-
-  constructor(limits: HttpLimits, meter: Meter) {
-    this.#limits = limits;
-    this.#meter = meter;
-  }
-
-  /** The number of connections. */
-  get size(): number {
-    return this.#connections.size;
-  }
-
-  /** The limit for all ports together. */
-  get socketsMax(): number {
-    return this.#limits.connectionsMax + this.#limits.probeConnectionsMax;
-  }
-
-  /** True if the spare slots for probes are in use. */
-  get isFull(): boolean {
-    return this.#connections.size > this.#limits.connectionsMax;
-  }
-
-  /** Gives the connection a slot, if need be that of an idle one. Destroys the connection if no slot is left. */
-  takeSlot(socket: Socket): void {
-    if (this.#connections.size >= this.#limits.connectionsMax) this.#fullAt = performance.now();
-    if (this.#connections.size >= this.socketsMax) return void socket.destroy();
-    const open = new Set<() => void>();
-    this.#connections.set(socket, open);
-
-    // Close an idle connection to make room.
-    const [longest] = this.#idleSockets;
-    if (this.isFull && longest !== undefined) {
-      this.releaseSlot(longest);
-      longest.destroy();
-    }
-
-    this.#idleSockets.add(socket);
-    this.#meter.gauge('synod_http_connections', this.#connections.size);
-    socket.once('close', () => {
-      this.releaseSlot(socket);
-      // Node emits no `close` for a pipelined response that still waits for its turn.
-      for (const endRequest of open) endRequest();
-    });
-  }
-
-  releaseSlot(socket: Duplex): void {
-    this.#idleSockets.delete(socket);
-    this.#connections.delete(socket);
-    this.#meter.gauge('synod_http_connections', this.#connections.size);
-  }
-
-  wasFullSince(time: number): boolean {
-    return this.#fullAt >= time;
-  }
-
-  /** From now on, a new connection may displace this one. */
-  markIdle(socket: Duplex): void {
-    this.#idleSockets.add(socket);
-  }
-
-  markBusy(socket: Duplex): void {
-    this.#idleSockets.delete(socket);
-  }
-
-  countOpenRequests(socket: Duplex): number {
-    return this.#connections.get(socket)?.size ?? 0;
-  }
-
-  /**
-   * [HTTP-4] Counts a request, and returns the function that ends it. Null if the connection takes no more requests.
-   * `onEnded` is called once, at the latest when the connection closes.
-   */
-  tryOpenRequest(socket: Duplex, onEnded: () => void): (() => void) | null {
-    const open = this.#connections.get(socket);
-    if (open === undefined || open.size >= this.#limits.pipelinedMax) return null;
-
-    const pipelined = open.size < 2 ? 0 : 1;
-    if (this.#pipelined + pipelined > this.#limits.pipelinedTotalMax) return null;
-    this.#pipelined += pipelined;
-
-    const endRequest = () => {
-      if (!open.delete(endRequest)) return;
-      this.#pipelined -= pipelined;
-      if (!socket.destroyed) this.#idleSockets.add(socket);
-      onEnded();
-    };
-    open.add(endRequest);
-    return endRequest;
-  }
-
-  /** Unlike Node's `closeAllConnections`, this also ends unfinished TLS handshakes. */
-  destroyAll(): void {
-    for (const socket of this.#connections.keys()) socket.destroy();
-  }
 }
