@@ -118,9 +118,13 @@ export interface GatewayParts {
   answerDetailQuery(question: QueryDetail, account: TimeAccount): Promise<Bytes>;
   /** The signed head of this replica. */
   headFrame(): Bytes;
-  onConnectionClosed(connection: ClientConnection): void;
   /** A stream began or ended. */
   adjustStreamCount(change: 1 | -1): void;
+}
+
+/** Also tells the gateway that a connection has closed. */
+export interface ClientConnectionParts extends GatewayParts {
+  onConnectionClosed(connection: ClientConnection): void;
 }
 
 /** The bundles of a closed connection are still in the mempool. They count against its address for this long. */
@@ -133,28 +137,20 @@ const POLL_MS_MIN = 900;
 const TRANSACTION_BYTES_USUAL = 8;
 /** The least size of an encoded transaction. */
 const TRANSACTION_BYTES_MIN = 3;
-/** Each byte of an answer for one client is charged as this many hashed bytes. Signing alone hashes it twice. */
-const ANSWER_PASSES = 4;
-/** Challenges of one connection that may wait for a decision. Further ones get no answer. */
-const CHALLENGES_MAX = 32;
-/** The deadline of a proof. */
-const PROOF_MS_MAX = 20_000;
-/** These refusals only steer a client's session. */
-const NO_FAILURE = /^(sequence-|expired|client-quota)/;
 
 export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWaiter, BundleSender {
   readonly account: TimeAccount;
   servedCount = 0;
   readonly #owner = new RequestScope(this);
-  /** The owner of the proof that is being made. */
-  #proofScope: RequestScope | undefined;
   /** The owner of the mempool share that this client uses: its address, or its key if that is named or granted. */
   readonly #quotaOwner: string;
   /** The bundles of `#awaitingReceipt`, by signature. */
   readonly #verifiedBySignature = new Map<string, SignedBundle>();
   readonly #socket: ClientSocket;
-  readonly #gateway: GatewayParts;
+  readonly #gateway: ClientConnectionParts;
   readonly #sendQueue: AnswerQueue;
+  readonly #requestCounter: RequestCounter;
+  readonly #queries: ClientQueries;
   readonly #statements: StatementSubscription | undefined;
   #frames: Bytes[] = [];
   #framesBytes = 0;
@@ -164,19 +160,13 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   readonly #awaitingReceipt = new Map<string, SignedBundle>();
   /** The bundles of `#awaitingReceipt` that wait for the uplink, oldest first. */
   readonly #awaitingUplink = new Map<string, SignedBundle>();
-  /** The open submissions by digest. Those of a stranger do not count. */
-  readonly #meteredRequests = new Map<string, OpenRequest | undefined>();
   #stream: BlockStream | null = null;
-  /** Queries for stored bundles are answered in order. */
-  #queries: Promise<void> = Promise.resolve();
-  #queriesOpen = 0;
-  #challengesOpen = 0;
   /** Bundles that wait for the application's verdict. */
   #pendingAppVerdicts = 0;
   #sessions = 0;
   #polledAt = Number.NEGATIVE_INFINITY;
 
-  constructor(socket: ClientSocket, gateway: GatewayParts) {
+  constructor(socket: ClientSocket, gateway: ClientConnectionParts) {
     this.#socket = socket;
     this.#gateway = gateway;
     this.account = gateway.budget.accountOfClient(socket.host, socket.readsAs).scopedTo(this.#owner);
@@ -185,6 +175,22 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#sendQueue = new AnswerQueue({
       signer: gateway.signer,
       send: (frame) => this.send(frame),
+      onFailure: this.#onFailure,
+    });
+    this.#requestCounter = new RequestCounter(gateway);
+    this.#queries = new ClientQueries(gateway, {
+      connection: this,
+      key: socket.clientKey,
+      account: this.account,
+      owner: this.#owner,
+      quotaOwner: this.#quotaOwner,
+      sendQueue: this.#sendQueue,
+      requestCounter: this.#requestCounter,
+      isOpen: () => this.#isOpen,
+      mayRead: () => this.#mayRead(),
+      send: (frame) => this.send(frame),
+      sendIfMayRead: (frame) => this.#sendIfMayRead(frame),
+      disconnect: (code) => this.#disconnect(code),
       onFailure: this.#onFailure,
     });
     this.#statements = gateway.app?.streamStatements(
@@ -230,7 +236,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (!this.#isOpen) return;
     this.#isOpen = false;
     this.#owner.cancel();
-    this.#proofScope?.cancel();
+    this.#queries.cancelProof();
 
     this.#frames = [];
     this.#framesBytes = 0;
@@ -246,7 +252,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (room > 0)
       setTimeout(() => this.#gateway.mempoolQuota.adjustUsage(this.#quotaOwner, -room), LEFT_BEHIND_MS).unref();
 
-    for (const key of this.#meteredRequests.keys()) this.#endRequestMetric(key, WITHDRAWN);
+    this.#requestCounter.withdrawSubmissions();
     this.#verifiedBySignature.clear();
     this.#awaitingReceipt.clear();
     this.#awaitingUplink.clear();
@@ -319,26 +325,26 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       case 'follow-app':
         return this.#statements?.subscribe(message);
       case 'challenge':
-        return void this.#answerChallenge(message.root).catch(this.#onFailure);
+        return void this.#queries.answerChallenge(message.root).catch(this.#onFailure);
       case 'query-head':
         this.send(this.#gateway.headFrame());
         return;
       case 'query-bundle':
-        return this.#onBundleQuery(message);
+        return this.#queries.onBundleQuery(message);
       case 'query-checkpoint':
       case 'query-state':
       case 'query-app':
       case 'query-detail':
       case 'query-proof':
-        return this.#onStateQuery(message);
+        return this.#queries.onStateQuery(message);
       case 'query-explain': {
         const { signer, encodedReport } = this.#gateway;
-        return this.#chargeAndSend(
+        return this.#queries.chargeAndSend(
           signer.signFrame({ kind: 'explain-here', nonce: message.nonce, report: encodedReport() }),
         );
       }
       case 'query-epochs':
-        return this.#chargeAndSend(this.#gateway.epochsFrame(message.from));
+        return this.#queries.chargeAndSend(this.#gateway.epochsFrame(message.from));
       default:
         // isClientKind allows only the kinds above, but the types cannot express that.
         return this.#disconnect('kind-not-for-replicas');
@@ -412,13 +418,15 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     const signedBytes = bundleSigningBytes(replica.genesis.chainId, digest);
     if (!replica.crypto.verify(bundle.client, signedBytes, bundle.signature))
       return this.#disconnect('bundle-signature');
-    if (!this.#meteredRequests.has(key))
-      this.#meteredRequests.set(key, this.#beginRequestMetric('receipt', bundle.client));
+
+    // A relayed bundle counts for its signer (RLY-6).
+    const user = this.#isRelayingFor(bundle.client) ? bundle.client : this.#socket.clientKey;
+    this.#requestCounter.beginSubmission(key, user);
 
     // The grant is checked after the signature. Otherwise a forged bundle would show which keys have grants.
     const accessProblem = checkWriteAccess(replica, bundle);
     if (accessProblem !== null) {
-      if (this.#meteredRequests.get(key) === undefined) this.#gateway.service?.recordRefusal(accessProblem);
+      this.#requestCounter.countRefusalOfStranger(key, accessProblem);
       return this.#sendAdmission(digest, this.#isRefusalFinal('chain') ? accessProblem : 'busy');
     }
     this.#chargeReplicationCost(bundle);
@@ -453,7 +461,10 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #onAppVerdict(bundle: SignedBundle, key: string, verdict: AppVerdict): void {
     if (verdict === 'valid') return this.#submitToReplica(bundle, key);
 
-    this.#endRequestMetric(key, verdict === 'busy' ? 'app-unavailable' : classifyAppAnswer(verdict.refused));
+    this.#requestCounter.endSubmission(
+      key,
+      verdict === 'busy' ? 'app-unavailable' : classifyAppAnswer(verdict.refused),
+    );
     const isRefusedForGood = verdict !== 'busy' && this.#isRefusalFinal('application');
     this.#sendAdmission(bundle.digest, isRefusedForGood ? 'app-refused' : 'busy');
   }
@@ -478,26 +489,6 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #chargeExtra(client: Bytes, micros: number): void {
     if (this.#isRelayingFor(client)) this.account.charge(micros);
     else this.account.surcharge(micros);
-  }
-
-  /** Counts a request, unless a stranger makes it. A relayed bundle counts for its `signer` (RLY-6). */
-  #beginRequestMetric(kind: RequestKind, signer?: Bytes): OpenRequest | undefined {
-    const { budget, replica, service, ownKeys } = this.#gateway;
-    const clientKey = signer && this.#isRelayingFor(signer) ? signer : this.#socket.clientKey;
-    const key = toHex(clientKey);
-    const grant = replica.grantOf(clientKey);
-
-    // Reads do not count as own, because `clients` also admits the observers of other parties [WHY-31].
-    if (kind === 'receipt' && ownKeys?.has(key))
-      return service?.beginRequest({ name: grant?.name || key.slice(0, 12) }, kind);
-
-    const isAdmitted = grant || budget.isNamedInConfig(clientKey) || replica.document.issuers === undefined;
-    return isAdmitted ? service?.beginRequest('guest', kind) : undefined;
-  }
-
-  #endRequestMetric(key: string, result: string): void {
-    this.#meteredRequests.get(key)?.end(result);
-    this.#meteredRequests.delete(key);
   }
 
   /** Charges the sender for what all replicas spend on a new session or on tiny transactions, which cost it little. */
@@ -573,111 +564,6 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     this.#awaitingUplink.delete(key);
     this.#verifiedBySignature.delete(toMapKey(bundle.signature));
     this.#gateway.mempoolQuota.adjustUsage(this.#quotaOwner, -quotaCostOf(bundle));
-  }
-
-  /** Looks a bundle up. Even a revoked client may ask for its own bundles, to learn which were ordered. */
-  #onBundleQuery({ question, digest }: QueryBundle): void {
-    const { limits, tracker } = this.#gateway;
-    if (this.#queriesOpen >= limits.queriesMax) return this.#disconnect('queries-too-many');
-    this.#queriesOpen += 1;
-
-    const runQuery = async () => {
-      if (!this.#isOpen) return;
-      const { found, lowest, height } = await tracker.answerBundleQuery(digest, this.account);
-      this.#queriesOpen -= 1;
-      if (!this.#isOpen) return;
-
-      const isOfOtherClient = found !== null && !equalBytes(found.bundle.client, this.#socket.clientKey);
-      if (isOfOtherClient && !this.#mayRead())
-        return this.#sendQueue.sendEmptyQueryAnswer({ kind: 'query-bundle', question, digest }, height);
-
-      this.#sendQueue.sendQueryAnswer({ question, digest, lowest, height }, found?.receipt ?? null);
-      if (found !== null) this.#gateway.meter.count('synod_receipts_sent_total', { source: 'query' });
-    };
-
-    this.#queries = this.#queries.then(runQuery).catch(this.#onFailure);
-  }
-
-  /**
-   * Queues the query behind all earlier ones.
-   * A state is large, so it must not be read faster than the client receives it.
-   */
-  #onStateQuery(question: QueryApp | QueryCheckpoint | QueryDetail | QueryProof | QueryState): void {
-    const { limits, answerStateQuery, app, signer, answerDetailQuery } = this.#gateway;
-    const account = this.account.scopedTo(this.#owner, 'history');
-
-    const buildAnswer = async () => {
-      if (question.kind === 'query-detail') return answerDetailQuery(question, account);
-      if (question.kind === 'query-checkpoint' || question.kind === 'query-state')
-        return answerStateQuery(question, this.#quotaOwner);
-      const found =
-        question.kind === 'query-proof'
-          ? this.#answerProofQuery(question)
-          : app?.answerQuery(question, account, this.#socket.clientKey);
-      return signer.signFrame({ kind: 'app-here', found: (await found) ?? null });
-    };
-
-    if (this.#queriesOpen >= limits.queriesMax) return this.#disconnect('queries-too-many');
-    this.#queriesOpen += 1;
-
-    const answerQuery = async () => {
-      await yieldToEventLoop();
-      if (!this.#isOpen) return;
-
-      const answer = await buildAnswer();
-      this.#queriesOpen -= 1;
-      if (!this.#isOpen) return;
-      if (!this.#mayRead()) return this.#disconnect('read-refused');
-      this.#chargeAndSend(answer, account);
-    };
-
-    // These queries run jobs of their own. A time account runs one job at a time, so a nested job would never start.
-    const isBatch = question.kind === 'query-app' && question.what === 'outcomes';
-    const hasJobs = isBatch || question.kind === 'query-detail' || question.kind === 'query-proof';
-    const runQuery = () =>
-      hasJobs ? account.runExclusive(yieldToEventLoop).then(answerQuery) : account.runExclusive(answerQuery);
-    this.#queries = this.#queries.then(runQuery).catch(this.#onFailure);
-  }
-
-  /** [BUD-7] Returns the answer with its proof. Null if there is none now, if the queue is full, or at the deadline. */
-  async #answerProofQuery(question: QueryProof): Promise<Bytes | null> {
-    const { app, time } = this.#gateway;
-    const path = Buffer.from(question.path).toString();
-    // An observer asks for a block in this way, also on a chain without an application.
-    if (app === undefined) return (await time?.maybeAdvanceForQuery(path, question.data).then(() => null)) ?? null;
-
-    const counted = this.#beginRequestMetric(kindOfQuery(path));
-    const owner = new RequestScope(this);
-    this.#proofScope = owner;
-
-    try {
-      return await owner.withTimeout(
-        PROOF_MS_MAX,
-        app.answerQuery(question, this.account.scopedTo(owner, 'read'), this.#socket.clientKey, counted),
-      );
-    } catch (error) {
-      counted?.end(error === ABANDONED ? WITHDRAWN : 'internal');
-      if (error === ABANDONED) return null;
-      throw error;
-    }
-  }
-
-  /** Sends an answer that was read and signed for this client alone, and charges for it. */
-  #chargeAndSend(frame: Bytes, account = this.account): void {
-    account.surcharge(ANSWER_PASSES * frame.length * account.prices.byte);
-    this.send(frame);
-  }
-
-  /** [FRESH-2] A confirmation may wait for a decision, so it does not queue with the other answers. */
-  async #answerChallenge(root: Hash): Promise<void> {
-    const { replica, signer } = this.#gateway;
-    if (this.#challengesOpen >= CHALLENGES_MAX) return;
-
-    this.#challengesOpen += 1;
-    const found = await confirmReadHeight(replica);
-    this.#challengesOpen -= 1;
-
-    if (found !== null && this.#isOpen) this.#sendIfMayRead(signer.signFrame({ kind: 'confirmation', ...found, root }));
   }
 
   // ---- the streams ----
@@ -756,9 +642,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       this.#untrackBundle(key);
       this.servedCount += 1;
 
-      const request = this.#meteredRequests.get(key);
-      if (request) this.#gateway.app?.countOutcome(request, delivered);
-      this.#endRequestMetric(key, SERVED);
+      this.#requestCounter.endWithReceipt(key, delivered);
     }
 
     this.#gateway.meter.count('synod_receipts_sent_total', { source }, bundles.length);
@@ -796,7 +680,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #sendAdmission(digest: Hash, code: BundleAdmission['code']): void {
     const { replica } = this.#gateway;
     const key = toMapKey(digest);
-    if (!this.#awaitingReceipt.has(key)) this.#endRequestMetric(key, NO_FAILURE.test(code) ? WITHDRAWN : code);
+    if (!this.#awaitingReceipt.has(key)) this.#requestCounter.endWithAdmission(key, code);
 
     const isNewlyAccepted = code === 'pooled' || code === 'queued';
     if (!isNewlyAccepted) this.account.surcharge(this.account.prices.frame);
@@ -845,4 +729,214 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
 
 function toMapKey(digest: Bytes): string {
   return Buffer.from(digest.buffer, digest.byteOffset, digest.length).toString('latin1');
+}
+
+/** Each byte of an answer for one client is charged as this many hashed bytes. Signing alone hashes it twice. */
+const ANSWER_PASSES = 4;
+/** Challenges of one connection that may wait for a decision. Further ones get no answer. */
+const CHALLENGES_MAX = 32;
+/** The deadline of a proof. */
+const PROOF_MS_MAX = 20_000;
+
+/** The parts of a connection that its queries use. */
+interface QueryingClient {
+  /** Identifies the connection to the scheduler of reads. */
+  readonly connection: object;
+  /** The key that the connection has proved. */
+  readonly key: Bytes;
+  readonly account: TimeAccount;
+  /** Is cancelled when the connection closes. */
+  readonly owner: RequestScope;
+  readonly quotaOwner: string;
+  readonly sendQueue: AnswerQueue;
+  readonly requestCounter: RequestCounter;
+  isOpen(): boolean;
+  mayRead(): boolean;
+  send(frame: Bytes): void;
+  sendIfMayRead(frame: Bytes): void;
+  disconnect(code: string): void;
+  readonly onFailure: OnFailure;
+}
+
+class ClientQueries {
+  readonly #gateway: GatewayParts;
+  readonly #client: QueryingClient;
+  /** The owner of the proof that is being made. */
+  #proofScope: RequestScope | undefined;
+  /** Queries for stored bundles are answered in order. */
+  #queries: Promise<void> = Promise.resolve();
+  #queriesOpen = 0;
+  #challengesOpen = 0;
+
+  constructor(gateway: GatewayParts, client: QueryingClient) {
+    this.#gateway = gateway;
+    this.#client = client;
+  }
+
+  /** Stops the work on the proof that is being made. */
+  cancelProof(): void {
+    this.#proofScope?.cancel();
+  }
+
+  /** Looks a bundle up. Even a revoked client may ask for its own bundles, to learn which were ordered. */
+  onBundleQuery({ question, digest }: QueryBundle): void {
+    const { limits, tracker } = this.#gateway;
+    if (this.#queriesOpen >= limits.queriesMax) return this.#client.disconnect('queries-too-many');
+    this.#queriesOpen += 1;
+
+    const runQuery = async () => {
+      if (!this.#client.isOpen()) return;
+      const { found, lowest, height } = await tracker.answerBundleQuery(digest, this.#client.account);
+      this.#queriesOpen -= 1;
+      if (!this.#client.isOpen()) return;
+
+      const isOfOtherClient = found !== null && !equalBytes(found.bundle.client, this.#client.key);
+      if (isOfOtherClient && !this.#client.mayRead())
+        return this.#client.sendQueue.sendEmptyQueryAnswer({ kind: 'query-bundle', question, digest }, height);
+
+      this.#client.sendQueue.sendQueryAnswer({ question, digest, lowest, height }, found?.receipt ?? null);
+      if (found !== null) this.#gateway.meter.count('synod_receipts_sent_total', { source: 'query' });
+    };
+
+    this.#queries = this.#queries.then(runQuery).catch(this.#client.onFailure);
+  }
+
+  /**
+   * Queues the query behind all earlier ones.
+   * A state is large, so it must not be read faster than the client receives it.
+   */
+  onStateQuery(question: QueryApp | QueryCheckpoint | QueryDetail | QueryProof | QueryState): void {
+    const { limits, answerStateQuery, app, signer, answerDetailQuery } = this.#gateway;
+    const account = this.#client.account.scopedTo(this.#client.owner, 'history');
+
+    const buildAnswer = async () => {
+      if (question.kind === 'query-detail') return answerDetailQuery(question, account);
+      if (question.kind === 'query-checkpoint' || question.kind === 'query-state')
+        return answerStateQuery(question, this.#client.quotaOwner);
+      const found =
+        question.kind === 'query-proof'
+          ? this.#answerProofQuery(question)
+          : app?.answerQuery(question, account, this.#client.key);
+      return signer.signFrame({ kind: 'app-here', found: (await found) ?? null });
+    };
+
+    if (this.#queriesOpen >= limits.queriesMax) return this.#client.disconnect('queries-too-many');
+    this.#queriesOpen += 1;
+
+    const answerQuery = async () => {
+      await yieldToEventLoop();
+      if (!this.#client.isOpen()) return;
+
+      const answer = await buildAnswer();
+      this.#queriesOpen -= 1;
+      if (!this.#client.isOpen()) return;
+      if (!this.#client.mayRead()) return this.#client.disconnect('read-refused');
+      this.chargeAndSend(answer, account);
+    };
+
+    // These queries run jobs of their own. A time account runs one job at a time, so a nested job would never start.
+    const isBatch = question.kind === 'query-app' && question.what === 'outcomes';
+    const hasJobs = isBatch || question.kind === 'query-detail' || question.kind === 'query-proof';
+    const runQuery = () =>
+      hasJobs ? account.runExclusive(yieldToEventLoop).then(answerQuery) : account.runExclusive(answerQuery);
+    this.#queries = this.#queries.then(runQuery).catch(this.#client.onFailure);
+  }
+
+  /** [BUD-7] Returns the answer with its proof. Null if there is none now, if the queue is full, or at the deadline. */
+  async #answerProofQuery(question: QueryProof): Promise<Bytes | null> {
+    const { app, time } = this.#gateway;
+    const path = Buffer.from(question.path).toString();
+    // An observer asks for a block in this way, also on a chain without an application.
+    if (app === undefined) return (await time?.maybeAdvanceForQuery(path, question.data).then(() => null)) ?? null;
+
+    const counted = this.#client.requestCounter.beginRequest(kindOfQuery(path), this.#client.key);
+    const owner = new RequestScope(this.#client.connection);
+    this.#proofScope = owner;
+
+    try {
+      return await owner.withTimeout(
+        PROOF_MS_MAX,
+        app.answerQuery(question, this.#client.account.scopedTo(owner, 'read'), this.#client.key, counted),
+      );
+    } catch (error) {
+      counted?.end(error === ABANDONED ? WITHDRAWN : 'internal');
+      if (error === ABANDONED) return null;
+      throw error;
+    }
+  }
+
+  /** Sends an answer that was read and signed for this client alone, and charges for it. */
+  chargeAndSend(frame: Bytes, account = this.#client.account): void {
+    account.surcharge(ANSWER_PASSES * frame.length * account.prices.byte);
+    this.#client.send(frame);
+  }
+
+  /** [FRESH-2] A confirmation may wait for a decision, so it does not queue with the other answers. */
+  async answerChallenge(root: Hash): Promise<void> {
+    const { replica, signer } = this.#gateway;
+    if (this.#challengesOpen >= CHALLENGES_MAX) return;
+
+    this.#challengesOpen += 1;
+    const found = await confirmReadHeight(replica);
+    this.#challengesOpen -= 1;
+
+    if (found !== null && this.#client.isOpen())
+      this.#client.sendIfMayRead(signer.signFrame({ kind: 'confirmation', ...found, root }));
+  }
+}
+
+/** These refusals only steer a client's session. */
+const NO_FAILURE = /^(sequence-|expired|client-quota)/;
+class RequestCounter {
+  readonly #gateway: GatewayParts;
+  /** The open submissions by digest. Those of a stranger do not count. */
+  readonly #meteredRequests = new Map<string, OpenRequest | undefined>();
+
+  constructor(gateway: GatewayParts) {
+    this.#gateway = gateway;
+  }
+
+  /** Counts a request, unless a stranger makes it. */
+  beginRequest(kind: RequestKind, clientKey: Bytes): OpenRequest | undefined {
+    const { budget, replica, service, ownKeys } = this.#gateway;
+    const key = toHex(clientKey);
+    const grant = replica.grantOf(clientKey);
+
+    // Reads do not count as own, because `clients` also admits the observers of other parties [WHY-31].
+    if (kind === 'receipt' && ownKeys?.has(key))
+      return service?.beginRequest({ name: grant?.name || key.slice(0, 12) }, kind);
+
+    const isAdmitted = grant || budget.isNamedInConfig(clientKey) || replica.document.issuers === undefined;
+    return isAdmitted ? service?.beginRequest('guest', kind) : undefined;
+  }
+
+  /** Counts a submission, unless it is open already. */
+  beginSubmission(key: string, clientKey: Bytes): void {
+    if (!this.#meteredRequests.has(key)) this.#meteredRequests.set(key, this.beginRequest('receipt', clientKey));
+  }
+
+  /** Counts the refusal if a stranger has made the submission, which therefore has no open request. */
+  countRefusalOfStranger(key: string, code: string): void {
+    if (this.#meteredRequests.get(key) === undefined) this.#gateway.service?.recordRefusal(code);
+  }
+
+  endSubmission(key: string, result: string): void {
+    this.#meteredRequests.get(key)?.end(result);
+    this.#meteredRequests.delete(key);
+  }
+
+  endWithReceipt(key: string, delivered: DecidedBundle): void {
+    const request = this.#meteredRequests.get(key);
+    if (request) this.#gateway.app?.countOutcome(request, delivered);
+    this.endSubmission(key, SERVED);
+  }
+
+  endWithAdmission(key: string, code: BundleAdmission['code']): void {
+    this.endSubmission(key, NO_FAILURE.test(code) ? WITHDRAWN : code);
+  }
+
+  /** Ends all open submissions, because the connection has closed. */
+  withdrawSubmissions(): void {
+    for (const key of this.#meteredRequests.keys()) this.endSubmission(key, WITHDRAWN);
+  }
 }

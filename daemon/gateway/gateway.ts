@@ -45,7 +45,7 @@ import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
 import { AddressQuota } from './address-quota.ts';
 import type { AppGate } from './app-gate.ts';
 import type { ChainTime } from './chain-time.ts';
-import { ClientConnection, type GatewayParts } from './client-connection.ts';
+import { ClientConnection, type ClientConnectionParts } from './client-connection.ts';
 import type { OnFailure } from './failures.ts';
 import type { RefusalFinality } from './finality.ts';
 import { FollowSource } from './follow-source.ts';
@@ -105,7 +105,7 @@ export class Gateway {
   readonly recentBlocks: FollowSource['cache'];
   readonly uplink: UplinkQueue;
   readonly now: () => number;
-  readonly #parts: GatewayParts;
+  readonly #parts: ClientConnectionParts;
   readonly #connections = new Set<ClientConnection>();
   readonly #meter: Meter;
   readonly #unsubscribe: () => void;
@@ -189,7 +189,7 @@ export class Gateway {
   }
 
   /** Returns all that a client's connection may use. */
-  #buildConnectionParts(options: GatewayOptions, limits: GatewayLimits, source: FollowSource): GatewayParts {
+  #buildConnectionParts(options: GatewayOptions, limits: GatewayLimits, source: FollowSource): ClientConnectionParts {
     const { replica, meter, onError } = options;
     const { now } = this;
 
