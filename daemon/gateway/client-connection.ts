@@ -1,5 +1,5 @@
 // One authenticated client of the gateway. The connection checks the client's frames one by one, and reports what
-// becomes of its bundles.
+// becomes of its bundles. client-queries.ts answers its queries, and request-counter.ts counts its requests.
 //
 // The transport only queues a frame here. round-robin.ts calls `handleNextFrame`, which handles one frame. The
 // connection stops reading its socket if too many frames wait, if its time account owes too much time, or if the client
@@ -22,23 +22,13 @@
 // Example: a client sends a bundle twice, because the receipt is late. The second copy equals the first byte for byte,
 // so it is neither hashed nor verified again. The connection still has one entry for the bundle, and sends one receipt.
 
-import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
-import { asHash, type Epoch, type Hash, type Height } from '../../protocol/base/types.ts';
+import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { asHash, type Hash, type Height } from '../../protocol/base/types.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import { gapAt, isBlockMissing } from '../../protocol/chain/gaps.ts';
 import { isSelfAuthorised } from '../../protocol/engine/grants.ts';
 import { controlVerdict } from '../../protocol/verify/verify.ts';
-import type {
-  BundleAdmission,
-  Follow,
-  FollowEnd,
-  QueryApp,
-  QueryBundle,
-  QueryCheckpoint,
-  QueryDetail,
-  QueryProof,
-  QueryState,
-} from '../../protocol/wire/client-messages.ts';
+import type { BundleAdmission, Follow, FollowEnd } from '../../protocol/wire/client-messages.ts';
 import {
   decodeBundle,
   decodeFrame,
@@ -47,80 +37,27 @@ import {
   frameSigningBytes,
   isClientKind,
   isRefusal,
-  type WireContext,
 } from '../../protocol/wire/codec.ts';
 import { StorageError } from '../../storage/errors.ts';
-import { needsReadPermission, type Reader } from '../access/access.ts';
-import { type TimeAccount, type TimeBudget, yieldToEventLoop } from '../access/budget.ts';
+import { needsReadPermission } from '../access/access.ts';
+import type { TimeAccount } from '../access/budget.ts';
 import { ABANDONED, RequestScope } from '../access/scheduling.ts';
-import type { RequestKind } from '../inspect/why/service.ts';
-import type { Meter, ReplicaPort } from '../ports.ts';
-import {
-  classifyAppAnswer,
-  kindOfQuery,
-  type OpenRequest,
-  SERVED,
-  type ServiceMeter,
-  WITHDRAWN,
-} from '../telemetry/service-meter.ts';
+import { classifyAppAnswer } from '../telemetry/service-meter.ts';
 import type { ClientSocket, ClientSocketEvents } from '../transport/client.ts';
-import { type AddressQuota, quotaCostOf } from './address-quota.ts';
-import type { AppGate, AppVerdict, StatementSubscription } from './app-gate.ts';
-import type { ChainTime } from './chain-time.ts';
-import { type OnFailure, runCatching } from './failures.ts';
-import type { RefusalBasis, RefusalFinality } from './finality.ts';
-import type { FollowSource } from './follow-source.ts';
+import { quotaCostOf } from './address-quota.ts';
+import type { AppVerdict, StatementSubscription } from './app-gate.ts';
+import { ClientQueries } from './client-queries.ts';
+import { runCatching } from './failures.ts';
+import type { RefusalBasis } from './finality.ts';
 import { BlockStream } from './follow-stream.ts';
-import type { FrameSigner } from './frame-signer.ts';
-import type { GatewayLimits } from './limits.ts';
-import { confirmReadHeight } from './read-height.ts';
+import type { GatewayParts } from './gateway-parts.ts';
 import type { DecidedBundle } from './receipt-maker.ts';
-import type { ReceiptTracker, ReceiptWaiter, TrackerCode } from './receipt-tracker.ts';
-import type { RoundRobin, Worker } from './round-robin.ts';
+import type { ReceiptWaiter, TrackerCode } from './receipt-tracker.ts';
+import { RequestCounter } from './request-counter.ts';
+import type { Worker } from './round-robin.ts';
 import { AnswerQueue } from './send-queue.ts';
-import type { BundleSender, UplinkQueue } from './uplink-queue.ts';
+import type { BundleSender } from './uplink-queue.ts';
 import { checkWriteAccess } from './write-access.ts';
-
-/** The parts that all connections share. */
-export interface GatewayParts {
-  readonly replica: ReplicaPort;
-  readonly limits: GatewayLimits;
-  readonly app: AppGate | undefined;
-  readonly time?: ChainTime | undefined;
-  readonly meter: Meter;
-  readonly onError: OnFailure;
-  readonly service: ServiceMeter | undefined;
-  readonly ownKeys: ReadonlySet<string> | undefined;
-  readonly wire: WireContext;
-  readonly tracker: ReceiptTracker;
-  readonly signer: FrameSigner;
-  readonly followSource: FollowSource;
-  readonly budget: TimeBudget;
-  readonly mempoolQuota: AddressQuota;
-  readonly roundRobin: RoundRobin;
-  readonly uplink: UplinkQueue;
-  readonly now: () => number;
-  mayRead(reader: Reader): boolean;
-  readonly finality: RefusalFinality | undefined;
-  /** Returns the members of the latest known epoch. */
-  latestMembers(): readonly { readonly publicKey: Bytes }[];
-  /** True if this node is an auxiliary in the epoch that goes on from this height. */
-  isAuxiliaryAt(height: number): boolean;
-  isDraining(): boolean;
-  /** Returns one connection's share of the limit on waiting bundles. */
-  bundleLimitPerConnection(): number;
-  /** A signed answer from the log's newest stable checkpoint. */
-  answerStateQuery(question: QueryCheckpoint | QueryState, asker: string): Promise<Bytes>;
-  /** Returns a signed answer with the epoch proofs from this epoch on. */
-  epochsFrame(from: Epoch): Bytes;
-  readonly encodedReport: () => Bytes;
-  /** Returns a signed answer, and charges the time account for the search. */
-  answerDetailQuery(question: QueryDetail, account: TimeAccount): Promise<Bytes>;
-  /** The signed head of this replica. */
-  headFrame(): Bytes;
-  /** A stream began or ended. */
-  adjustStreamCount(change: 1 | -1): void;
-}
 
 /** Also tells the gateway that a connection has closed. */
 export interface ClientConnectionParts extends GatewayParts {
@@ -729,214 +666,4 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
 
 function toMapKey(digest: Bytes): string {
   return Buffer.from(digest.buffer, digest.byteOffset, digest.length).toString('latin1');
-}
-
-/** Each byte of an answer for one client is charged as this many hashed bytes. Signing alone hashes it twice. */
-const ANSWER_PASSES = 4;
-/** Challenges of one connection that may wait for a decision. Further ones get no answer. */
-const CHALLENGES_MAX = 32;
-/** The deadline of a proof. */
-const PROOF_MS_MAX = 20_000;
-
-/** The parts of a connection that its queries use. */
-interface QueryingClient {
-  /** Identifies the connection to the scheduler of reads. */
-  readonly connection: object;
-  /** The key that the connection has proved. */
-  readonly key: Bytes;
-  readonly account: TimeAccount;
-  /** Is cancelled when the connection closes. */
-  readonly owner: RequestScope;
-  readonly quotaOwner: string;
-  readonly sendQueue: AnswerQueue;
-  readonly requestCounter: RequestCounter;
-  isOpen(): boolean;
-  mayRead(): boolean;
-  send(frame: Bytes): void;
-  sendIfMayRead(frame: Bytes): void;
-  disconnect(code: string): void;
-  readonly onFailure: OnFailure;
-}
-
-class ClientQueries {
-  readonly #gateway: GatewayParts;
-  readonly #client: QueryingClient;
-  /** The owner of the proof that is being made. */
-  #proofScope: RequestScope | undefined;
-  /** Queries for stored bundles are answered in order. */
-  #queries: Promise<void> = Promise.resolve();
-  #queriesOpen = 0;
-  #challengesOpen = 0;
-
-  constructor(gateway: GatewayParts, client: QueryingClient) {
-    this.#gateway = gateway;
-    this.#client = client;
-  }
-
-  /** Stops the work on the proof that is being made. */
-  cancelProof(): void {
-    this.#proofScope?.cancel();
-  }
-
-  /** Looks a bundle up. Even a revoked client may ask for its own bundles, to learn which were ordered. */
-  onBundleQuery({ question, digest }: QueryBundle): void {
-    const { limits, tracker } = this.#gateway;
-    if (this.#queriesOpen >= limits.queriesMax) return this.#client.disconnect('queries-too-many');
-    this.#queriesOpen += 1;
-
-    const runQuery = async () => {
-      if (!this.#client.isOpen()) return;
-      const { found, lowest, height } = await tracker.answerBundleQuery(digest, this.#client.account);
-      this.#queriesOpen -= 1;
-      if (!this.#client.isOpen()) return;
-
-      const isOfOtherClient = found !== null && !equalBytes(found.bundle.client, this.#client.key);
-      if (isOfOtherClient && !this.#client.mayRead())
-        return this.#client.sendQueue.sendEmptyQueryAnswer({ kind: 'query-bundle', question, digest }, height);
-
-      this.#client.sendQueue.sendQueryAnswer({ question, digest, lowest, height }, found?.receipt ?? null);
-      if (found !== null) this.#gateway.meter.count('synod_receipts_sent_total', { source: 'query' });
-    };
-
-    this.#queries = this.#queries.then(runQuery).catch(this.#client.onFailure);
-  }
-
-  /**
-   * Queues the query behind all earlier ones.
-   * A state is large, so it must not be read faster than the client receives it.
-   */
-  onStateQuery(question: QueryApp | QueryCheckpoint | QueryDetail | QueryProof | QueryState): void {
-    const { limits, answerStateQuery, app, signer, answerDetailQuery } = this.#gateway;
-    const account = this.#client.account.scopedTo(this.#client.owner, 'history');
-
-    const buildAnswer = async () => {
-      if (question.kind === 'query-detail') return answerDetailQuery(question, account);
-      if (question.kind === 'query-checkpoint' || question.kind === 'query-state')
-        return answerStateQuery(question, this.#client.quotaOwner);
-      const found =
-        question.kind === 'query-proof'
-          ? this.#answerProofQuery(question)
-          : app?.answerQuery(question, account, this.#client.key);
-      return signer.signFrame({ kind: 'app-here', found: (await found) ?? null });
-    };
-
-    if (this.#queriesOpen >= limits.queriesMax) return this.#client.disconnect('queries-too-many');
-    this.#queriesOpen += 1;
-
-    const answerQuery = async () => {
-      await yieldToEventLoop();
-      if (!this.#client.isOpen()) return;
-
-      const answer = await buildAnswer();
-      this.#queriesOpen -= 1;
-      if (!this.#client.isOpen()) return;
-      if (!this.#client.mayRead()) return this.#client.disconnect('read-refused');
-      this.chargeAndSend(answer, account);
-    };
-
-    // These queries run jobs of their own. A time account runs one job at a time, so a nested job would never start.
-    const isBatch = question.kind === 'query-app' && question.what === 'outcomes';
-    const hasJobs = isBatch || question.kind === 'query-detail' || question.kind === 'query-proof';
-    const runQuery = () =>
-      hasJobs ? account.runExclusive(yieldToEventLoop).then(answerQuery) : account.runExclusive(answerQuery);
-    this.#queries = this.#queries.then(runQuery).catch(this.#client.onFailure);
-  }
-
-  /** [BUD-7] Returns the answer with its proof. Null if there is none now, if the queue is full, or at the deadline. */
-  async #answerProofQuery(question: QueryProof): Promise<Bytes | null> {
-    const { app, time } = this.#gateway;
-    const path = Buffer.from(question.path).toString();
-    // An observer asks for a block in this way, also on a chain without an application.
-    if (app === undefined) return (await time?.maybeAdvanceForQuery(path, question.data).then(() => null)) ?? null;
-
-    const counted = this.#client.requestCounter.beginRequest(kindOfQuery(path), this.#client.key);
-    const owner = new RequestScope(this.#client.connection);
-    this.#proofScope = owner;
-
-    try {
-      return await owner.withTimeout(
-        PROOF_MS_MAX,
-        app.answerQuery(question, this.#client.account.scopedTo(owner, 'read'), this.#client.key, counted),
-      );
-    } catch (error) {
-      counted?.end(error === ABANDONED ? WITHDRAWN : 'internal');
-      if (error === ABANDONED) return null;
-      throw error;
-    }
-  }
-
-  /** Sends an answer that was read and signed for this client alone, and charges for it. */
-  chargeAndSend(frame: Bytes, account = this.#client.account): void {
-    account.surcharge(ANSWER_PASSES * frame.length * account.prices.byte);
-    this.#client.send(frame);
-  }
-
-  /** [FRESH-2] A confirmation may wait for a decision, so it does not queue with the other answers. */
-  async answerChallenge(root: Hash): Promise<void> {
-    const { replica, signer } = this.#gateway;
-    if (this.#challengesOpen >= CHALLENGES_MAX) return;
-
-    this.#challengesOpen += 1;
-    const found = await confirmReadHeight(replica);
-    this.#challengesOpen -= 1;
-
-    if (found !== null && this.#client.isOpen())
-      this.#client.sendIfMayRead(signer.signFrame({ kind: 'confirmation', ...found, root }));
-  }
-}
-
-/** These refusals only steer a client's session. */
-const NO_FAILURE = /^(sequence-|expired|client-quota)/;
-class RequestCounter {
-  readonly #gateway: GatewayParts;
-  /** The open submissions by digest. Those of a stranger do not count. */
-  readonly #meteredRequests = new Map<string, OpenRequest | undefined>();
-
-  constructor(gateway: GatewayParts) {
-    this.#gateway = gateway;
-  }
-
-  /** Counts a request, unless a stranger makes it. */
-  beginRequest(kind: RequestKind, clientKey: Bytes): OpenRequest | undefined {
-    const { budget, replica, service, ownKeys } = this.#gateway;
-    const key = toHex(clientKey);
-    const grant = replica.grantOf(clientKey);
-
-    // Reads do not count as own, because `clients` also admits the observers of other parties [WHY-31].
-    if (kind === 'receipt' && ownKeys?.has(key))
-      return service?.beginRequest({ name: grant?.name || key.slice(0, 12) }, kind);
-
-    const isAdmitted = grant || budget.isNamedInConfig(clientKey) || replica.document.issuers === undefined;
-    return isAdmitted ? service?.beginRequest('guest', kind) : undefined;
-  }
-
-  /** Counts a submission, unless it is open already. */
-  beginSubmission(key: string, clientKey: Bytes): void {
-    if (!this.#meteredRequests.has(key)) this.#meteredRequests.set(key, this.beginRequest('receipt', clientKey));
-  }
-
-  /** Counts the refusal if a stranger has made the submission, which therefore has no open request. */
-  countRefusalOfStranger(key: string, code: string): void {
-    if (this.#meteredRequests.get(key) === undefined) this.#gateway.service?.recordRefusal(code);
-  }
-
-  endSubmission(key: string, result: string): void {
-    this.#meteredRequests.get(key)?.end(result);
-    this.#meteredRequests.delete(key);
-  }
-
-  endWithReceipt(key: string, delivered: DecidedBundle): void {
-    const request = this.#meteredRequests.get(key);
-    if (request) this.#gateway.app?.countOutcome(request, delivered);
-    this.endSubmission(key, SERVED);
-  }
-
-  endWithAdmission(key: string, code: BundleAdmission['code']): void {
-    this.endSubmission(key, NO_FAILURE.test(code) ? WITHDRAWN : code);
-  }
-
-  /** Ends all open submissions, because the connection has closed. */
-  withdrawSubmissions(): void {
-    for (const key of this.#meteredRequests.keys()) this.endSubmission(key, WITHDRAWN);
-  }
 }

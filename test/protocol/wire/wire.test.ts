@@ -1325,6 +1325,7 @@ t.test('docs/reference/wire.md matches the code', async (t) => {
     /(?:#end|close|terminate|refuse)\((?:closeCode\.\w+, |live, )?'([a-z-]+)'\)|\? '([a-z-]+)' : '([a-z-]+)'\)/g;
   const apis = [
     'gateway/client-connection',
+    'gateway/client-queries',
     'gateway/gateway',
     ...['client', 'connection', 'peer-connection', 'peers', 'server'].map((name) => `transport/${name}`),
   ];
