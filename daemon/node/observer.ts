@@ -16,6 +16,7 @@
 //   4. Follow the blocks. The SDK's stream leaves a slow source by itself, and the relay needs the same client.
 //      Now and then, fetch the certificate of a checkpoint, which this node can then serve to others.
 //
+// Steps 1 to 3 are in observer-epochs.ts, observer-connect.ts and observer-checkpoints.ts.
 // An auxiliary of Cheap Paxos takes a checkpoint in place of steps 2 to 4 (daemon/loop/auxiliary.ts).
 // A log that has lost its state first gets one (state-repair.ts).
 //
@@ -27,53 +28,50 @@
 // lifecycle.ts then starts the member.
 
 import { rm } from 'node:fs/promises';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../client/client.ts';
-import { type ConnectRequest, connect } from '../../client/connect.ts';
 import { ClientError } from '../../client/errors.ts';
 import { LATE_MESSAGE } from '../../client/net/deadline.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
-import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { clientSigner } from '../../keys/client-key.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { commandLine } from '../../protocol/base/command-line.ts';
-import { isAuxiliaryIn, isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
-import { asHeight, type Height } from '../../protocol/base/types.ts';
-import type { Genesis } from '../../protocol/chain/genesis.ts';
-import type { LogRecord } from '../../protocol/chain/log-records.ts';
+import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import type { Decided } from '../../protocol/core.ts';
-import { type FetchedState, Observer, type OwnState } from '../../protocol/engine/observer.ts';
-import { mustSkipTo, verifyRecoveryState } from '../../protocol/engine/recovery-state.ts';
-import { usableAddress } from '../../protocol/epoch/address.ts';
+import { Observer } from '../../protocol/engine/observer.ts';
+import { mustSkipTo } from '../../protocol/engine/recovery-state.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { encodeCheckpointCertificate, encodeCheckpointContent } from '../../protocol/wire/codec.ts';
 import { isStateNear } from '../../storage/damage/rebuild.ts';
 import type { LogStore } from '../../storage/log-store.ts';
-import { keepsBlocksForApp, type NodeConfig } from '../config.ts';
+import { keepsBlocksForApp } from '../config.ts';
 import { needsOnlyCheckpoint } from '../loop/auxiliary.ts';
-import { isObserverAtGoal, mayGiveUp, type ObserverGoal } from '../loop/role.ts';
-import type { Logger } from '../ports.ts';
-import { listOtherMembers, RemoteNodes } from '../remote/remote-nodes.ts';
+import { isObserverAtGoal, mayGiveUp } from '../loop/role.ts';
+import { RemoteNodes } from '../remote/remote-nodes.ts';
 import { Backfill, type BackfillParts, gapsToFill } from './backfill.ts';
-import { fetchCheckpoint, fetchCheckpointProof } from './checkpoint-fetch.ts';
 import { DiskWatch } from './disk.ts';
 import { loadAndUpdateEpochs, writeEpochs } from './epoch-files.ts';
-import { maybeLogUnknownRecovery } from './epoch-scout.ts';
 import { FileWatch } from './file-watch.ts';
-import { epochForkError, historyForkError, unknownRulesError } from './history-error.ts';
-import type { LogHealer } from './log-healer.ts';
+import { historyForkError } from './history-error.ts';
 import { type NodeContext, openNodeContext } from './node-context.ts';
 import { chooseReadingKey, membershipStatusIn, type OwnKey, probeGuard, withSignStates } from './node-keys.ts';
+import {
+  checkpointDownloadDir,
+  fetchCheckpointCertificate,
+  installState,
+  readStateOfRecovery,
+  repairLostState,
+  tryInstallCheckpoint,
+} from './observer-checkpoints.ts';
+import { connectUnlessStopped, takesAnyNode } from './observer-connect.ts';
+import { type EpochRound, isRecovering, type ObserveOptions, type ObserverContext } from './observer-context.ts';
+import { fetchAndCompareEpochs, stopIfRecovered, warnOfFork } from './observer-epochs.ts';
 import { monotonicNow, ObserverPort } from './observer-port.ts';
 import { ObserverWriter } from './observer-writer.ts';
-import { assertSegmentsInChain, openNodeLog } from './own-log.ts';
-import { stopIfEpochRecovered } from './recovered-epoch.ts';
-import { readRecoveryState } from './recovery-state.ts';
+import { openNodeLog } from './own-log.ts';
 import { openServices } from './services.ts';
-import { repairState } from './state-repair.ts';
 
 /** The interval between progress messages. */
 const progressMs = 2_000;
@@ -87,21 +85,8 @@ const epochPauseMs = 3_000;
 const checkpointRoundsMax = 3;
 /** The interval for comparing epochs again. Nodes with a different history may have been unreachable before. */
 const compareEveryMs = 60_000;
-/** The time for a source to come up. It covers the attempts at both kinds of the members' addresses. */
-const sourceWaitMs = 25_000;
 /** The least time between two stable checkpoints. Each question keeps the asked node from pruning for ten seconds. */
 const stableEveryMs = 30_000;
-
-export interface ObserveOptions extends Partial<Pick<NodeContext, 'openHosting'>> {
-  readonly config: NodeConfig;
-  readonly keys: readonly OwnKey[];
-  readonly until: ObserverGoal;
-  readonly logger: Logger;
-  /** [DMG-7] If it awaits blocks, the observer never gives up, and also stops at the awaited height. */
-  readonly healer?: LogHealer;
-  /** Stops the observer early. */
-  readonly signal: AbortSignal;
-}
 
 /**
  * [EPO-17] [EPO-19] Resolves to true when `until` is reached, and to false if aborted. [EPO-32] Also false if a member
@@ -254,22 +239,6 @@ async function openObserverServices(
   logger.info({ listen: services.addresses.listen, epoch, height }, 'observing');
 }
 
-interface ObserverContext extends ObserveOptions {
-  readonly observer: Observer;
-  readonly port: ObserverPort;
-  readonly files: FileWatch;
-  readonly nodes: RemoteNodes;
-  readonly writeRecords: (records: readonly LogRecord[]) => Promise<unknown>;
-  /** Called when more epochs are known. */
-  readonly saveEpochs: () => Promise<void>;
-  /** True if the goal is reached. */
-  readonly hasReachedGoal: () => boolean;
-  readonly genesis: Genesis;
-  readonly epochs: EpochChain;
-  /** Set if a round has just ended the client. The next client needs no further round, during which users would wait. */
-  unusedRound: EpochRound | null;
-}
-
 /** [LOG-18] Fills the gaps of a member's or an observer's log, from the members and the sources. */
 export function startBackfill(
   parts: NodeContext & { readonly log: LogStore } & Pick<BackfillParts, 'disk'> &
@@ -287,13 +256,6 @@ export function startBackfill(
     nodes: RemoteNodes.withFormerMembers(config, epochs, () => chooseReadingKey(keys, epochs.last)),
   });
 }
-
-/**
- * [REC-34] True if a recovery has begun the latest epoch, and this log is not there yet.
- * Perhaps only one node has the base.
- */
-const isRecovering = ({ observer, epochs }: ObserverContext): boolean =>
-  epochs.lastRecovered === epochs.last.epoch && observer.document.epoch < epochs.last.epoch;
 
 /** [CHP-10] True if this node needs no blocks. The repair of a log may await a block between two checkpoints. */
 function skipsBlocks({ observer, epochs, config, keys, until, healer }: ObserverContext): boolean {
@@ -325,174 +287,6 @@ async function skipToLatestEpoch(following: ObserverContext): Promise<boolean> {
   logger.warn({ latest: epochs.last.epoch }, 'no main serves a checkpoint of the latest epoch');
   const isVoter = membershipStatusIn(observer.document, config, keys).isMember;
   return isVoter && !healer?.awaited && epochs.lastRecovered <= observer.document.epoch;
-}
-
-/**
- * [EPO-42] For a member of an ended epoch in crash-fault mode, returns the members that the next epoch has lost.
- * Perhaps only one of them has the last block.
- */
-function listFormerPeers({ observer: { document }, epochs, config, keys }: ObserverContext) {
-  if (isByzantine(document.protocol) || !membershipStatusIn(document, config, keys).isMember) return [];
-
-  return document.members.flatMap(({ name, address, publicKey }) => {
-    const hasStayed = epochs.last.members.some((member) => equalBytes(member.publicKey, publicKey));
-    const url = config.peers.get(name) ?? usableAddress(address);
-    return hasStayed || name === config.member || url === undefined ? [] : { name, url, publicKey: undefined };
-  });
-}
-
-/** True if one node of any kind must be enough, because the other members may be observers too. */
-const takesAnyNode = (following: ObserverContext): boolean =>
-  isRecovering(following) || Boolean(following.healer?.awaited) || listFormerPeers(following).length > 0;
-
-/**
- * [EPO-43] Connects to the members and the sources, or else only to the sources. If too few members have answered the
- * question for their epochs, both attempts run at once, and the first client wins. Returns null if both fail.
- */
-async function connectToNodes(following: ObserverContext, { hasEnoughMembers }: EpochRound): Promise<Client | null> {
-  // [REC-49] The question for the epochs has just failed to find an accepted recovery.
-  if (following.epochs.missingRecoveries.length > 0) return null;
-
-  const { sources } = following.config;
-  if (takesAnyNode(following)) {
-    const all = following.nodes.all.map(({ name, url, expected }) => ({
-      name,
-      url,
-      publicKey: expected && toHex(expected),
-    }));
-    const unlisted = listFormerPeers(following).filter(({ url }) => !all.some((each) => each.url === url));
-    return tryConnect(following, { replicas: [], sources: [...all, ...unlisted] });
-  }
-
-  if (hasEnoughMembers || sources.length === 0)
-    return (await connectToMembers(following)) ?? tryConnect(following, { replicas: [], sources });
-
-  const options = { connectTimeoutMs: sourceWaitMs };
-  return firstConnected([
-    (signal) => tryConnect(following, { replicas: [], sources, options, signal }),
-    (signal) => connectToMembers(following, signal),
-  ]);
-}
-
-/** Tries the members' configured addresses, and then those of the epoch. The client also gets the sources. */
-async function connectToMembers(following: ObserverContext, signal?: AbortSignal): Promise<Client | null> {
-  const { config, epochs } = following;
-  const given = listOtherMembers(config, epochs);
-  const named = listOtherMembers({ peers: new Map(), member: config.member }, epochs);
-  const hasOtherAddresses = !named.every(({ url }) => given.some((each) => each.url === url));
-
-  for (const members of hasOtherAddresses ? [given, named] : [given]) {
-    const replicas = members.map(({ name, url }) => ({ name, url }));
-    const client = await tryConnect(following, { replicas, sources: config.sources, signal });
-    if (client !== null) return client;
-  }
-  return null;
-}
-
-/** Returns null if no node is given, if too few answer, or if the request's signal aborts. */
-async function tryConnect(
-  { keys, genesis, epochs, logger }: ObserverContext,
-  request: Pick<ConnectRequest, 'replicas' | 'options' | 'signal'> & Required<Pick<ConnectRequest, 'sources'>>,
-): Promise<Client | null> {
-  const { replicas, sources, signal } = request;
-  if (replicas.length + sources.length === 0 || signal?.aborted) return null;
-
-  try {
-    return await connect({ ...request, genesis, epochs, key: chooseReadingKey(keys, epochs.last) });
-  } catch (error) {
-    if (!signal?.aborted) logger.warn({ error: String(error) }, 'too few members can be reached');
-    return null;
-  }
-}
-
-/** Runs all attempts at once. Returns the first client, and aborts the other attempts. Null if all fail. */
-function firstConnected(
-  attempts: readonly ((signal: AbortSignal) => Promise<Client | null>)[],
-): Promise<Client | null> {
-  const controllers = attempts.map(() => new AbortController());
-  return new Promise((resolve, reject) => {
-    const running = attempts.map(async (attempt, index) => {
-      const own = controllers[index]!;
-      const client = await attempt(own.signal);
-      if (client === null || own.signal.aborted) return;
-
-      for (const other of controllers) if (other !== own) other.abort();
-      resolve(client);
-    });
-    Promise.all(running).then(() => resolve(null), reject);
-  });
-}
-
-const warnOfFork = (logger: Logger, source: string): void =>
-  logger.error(
-    { source, code: 'epoch-fork' },
-    'two ends of one epoch are signed: more than f of its members are faulty',
-  );
-
-const warnOfMissingRecovery = (logger: Logger, { missingRecoveries }: EpochChain): void =>
-  logger.warn(
-    { code: 'recovery-missing', recoveries: missingRecoveries.map(toHex) },
-    'no node shows this accepted recovery, so none is followed; if the operators have abandoned the recovery, delete its line in the file `recoveries`, and restart',
-  );
-
-/** The result of asking all nodes for their epochs. */
-interface EpochRound {
-  /** True if f+1 members have answered, which a client of the members needs. */
-  readonly hasEnoughMembers: boolean;
-}
-
-/**
- * [EPO-30] Asks all nodes for their epochs before trusting any block, because the keys of an ended epoch can sign any
- * history of it. Throws if nodes report different ends and this node cannot choose. That is so if it has stored nothing
- * yet, or [EPO-31] if at least as many configured nodes disagree as agree.
- */
-async function fetchAndCompareEpochs(following: ObserverContext): Promise<EpochRound> {
-  const { observer, nodes, saveEpochs, config, epochs, logger, signal } = following;
-  const before = epochs.last.epoch;
-  const named = new Set([...config.peers.values(), ...config.sources.map(({ url }) => url)]);
-  const answers = [...(await nodes.fetchEpochsFromAll(config.sources))];
-  if (signal.aborted) return { hasEnoughMembers: false };
-
-  const forks = answers.flatMap(([url, { fork }]) => (fork === null ? [] : [url]));
-  for (const url of forks) warnOfFork(logger, url);
-  if (forks.length > 0 && observer.height === 0 && before === 0) throw epochForkError(config.epochsFile);
-
-  const disagreeing = forks.filter((url) => named.has(url)).length;
-  const agreeing = answers.filter(([url, { code }]) => named.has(url) && code === null).length;
-  if (epochs.beyond !== null) throw unknownRulesError(epochs.beyond);
-  if (disagreeing > 0 && disagreeing >= agreeing) throw epochForkError(config.epochsFile);
-
-  if (epochs.last.epoch > before) await saveEpochs();
-  for (const [url, answer] of answers) maybeLogUnknownRecovery(url, answer, logger);
-  if (epochs.missingRecoveries.length > 0) warnOfMissingRecovery(logger, epochs);
-  await stopIfRecovered(following);
-
-  const answered = new Set(answers.flatMap(([url, { code }]) => (code === null ? [url] : [])));
-  const members = listOtherMembers(config, epochs).filter(({ url, expected }) => expected && answered.has(url));
-  return { hasEnoughMembers: members.length >= quorumsOf(epochs.last).oneHonest };
-}
-
-/** [REC-35] A member that only catches up must not vote afterwards in an epoch that a recovery has ended. */
-const stopIfRecovered = ({ config, keys, epochs, observer }: ObserverContext): Promise<void> =>
-  stopIfEpochRecovered(epochs.unacceptedRecovery, { config, keys, epochs, own: observer.document });
-
-/**
- * Returns null at once if the observer is stopped, because dead nodes use up every timeout.
- * A client that comes later is closed.
- */
-function connectUnlessStopped(following: ObserverContext): Promise<Client | null> {
-  const { signal } = following;
-  return new Promise((resolve, reject) => {
-    const stop = () => resolve(null);
-    signal.addEventListener('abort', stop);
-    const { unusedRound } = following;
-    following.unusedRound = null;
-    (unusedRound ? Promise.resolve(unusedRound) : fetchAndCompareEpochs(following))
-      .then((round) => (signal.aborted ? null : connectToNodes(following, round)))
-      .then((client) => (signal.aborted ? client?.close() : resolve(client)))
-      .catch(reject)
-      .finally(() => signal.removeEventListener('abort', stop));
-  });
 }
 
 /**
@@ -673,86 +467,6 @@ async function applyAndStoreBlocks(following: ObserverContext, client: Client): 
     await writer.flush();
   }
 }
-
-/**
- * [EPO-20] Installs a checkpoint above the head, from any node or else from a recovery (REC-33).
- * False if there is none.
- */
-async function tryInstallCheckpoint(following: ObserverContext, answerMs?: number): Promise<boolean> {
-  const { observer, nodes, config, logger } = following;
-  const folder = checkpointDownloadDir(config);
-  let state = await fetchCheckpoint({ nodes, folder, above: observer.height, logger, ...(answerMs && { answerMs }) });
-  state ??= await readStateOfRecovery(following);
-  if (state === null || state.certificate.height <= observer.height) return false;
-
-  await installState(following, state);
-  return true;
-}
-
-/** [REC-33] Returns the checkpoint that came with the latest recovery, if this log is still behind that recovery. */
-async function readStateOfRecovery(following: ObserverContext) {
-  const { config, epochs } = following;
-  if (!isRecovering(following)) return null;
-  return verifyRecoveryState(await readRecoveryState(config), epochs, epochs.last.epoch - 1, native);
-}
-
-/** Makes a checkpoint the log's head. */
-async function installState(following: ObserverContext, state: FetchedState | OwnState): Promise<void> {
-  const { observer, port, writeRecords, saveEpochs, config, epochs, logger } = following;
-  await assertSegmentsInChain(port.log, epochs);
-
-  // Store the earlier epoch proofs first, because this log will not have their blocks.
-  await saveEpochs();
-  await writeRecords(observer.install(state));
-  port.onCheckpointInstalled(observer.height);
-  if ('content' in state) return;
-
-  logger.info({ height: observer.height, epoch: state.certificate.epoch }, 'a certified checkpoint was taken');
-  await rm(checkpointDownloadDir(config), { recursive: true, force: true });
-}
-
-/** [DMG-11] Brings the state of a new log up to `goal`, as far as the peers or the node's own blocks allow. */
-function repairLostState(following: ObserverContext, healer: LogHealer, goal: number): Promise<void> {
-  const { port, nodes, config, genesis, epochs, logger } = following;
-  port.recordSeenHeight(asHeight(goal));
-  return repairState({
-    ...following,
-    goal,
-    async fetchState(above, signal) {
-      await fetchAndCompareEpochs({ ...following, signal });
-      return fetchCheckpoint({ nodes, folder: checkpointDownloadDir(config), above, logger, signal });
-    },
-    replayState: () => healer.replayState(port.log, { crypto: native, genesis, epochs }),
-    async installState(state) {
-      await installState(following, state);
-      await healer.restoreOldBlocks(port.log);
-    },
-  });
-}
-
-/**
- * [EPO-36] Returns the record that makes one of the log's checkpoints stable. Null if no node has the certificate of
- * a newer one. Never rejects.
- */
-async function fetchCheckpointCertificate({ port, nodes, logger }: ObserverContext): Promise<LogRecord | null> {
-  const readStoredCheckpoint = (height?: Height) => port.log.readCheckpoint(height).catch(() => undefined);
-  const above = (await readStoredCheckpoint())?.height ?? asHeight(0);
-
-  let record: LogRecord | null = null;
-  await nodes.createTransfer({ what: "a checkpoint's certificate", logger }).tryEachSource(async ({ connection }) => {
-    const { checkpoint } = await fetchCheckpointProof(connection, above);
-    const { height } = checkpoint;
-
-    const content = encodeCheckpointContent(checkpoint);
-    const own = await readStoredCheckpoint(height);
-    if (own !== undefined && equalBytes(own.content, content))
-      record = { type: 'checkpoint', height, content, certificate: encodeCheckpointCertificate(checkpoint) };
-    return record !== null;
-  });
-  return record;
-}
-
-const checkpointDownloadDir = ({ dataDir }: NodeConfig): string => join(dataDir, 'fetched-checkpoints');
 
 const sleepUnlessAborted = (ms: number, signal: AbortSignal): Promise<void> =>
   sleep(ms, undefined, { signal }).catch(() => {});
