@@ -91,7 +91,7 @@ export function forbiddenWrites(
 
 const stateOf = (solo: Solo): PbftState => Reflect.get(solo.core, 's');
 
-/** Returns a backup that has pledged its commit for one block. */
+/** Returns a follower that has pledged its commit for one block. */
 function committed(): { solo: Solo; block: Block } {
   const solo = replica();
   const block = solo.block();
@@ -100,7 +100,7 @@ function committed(): { solo: Solo; block: Block } {
   return { solo, block };
 }
 
-/** Returns a backup that asks for view 1, together with the given peers. */
+/** Returns a follower that asks for view 1, together with the given peers. */
 function changing(peers: number[] = []): Solo {
   const solo = replica();
   voting.requestViewChange(stateOf(solo), asView(1), '');
@@ -108,7 +108,7 @@ function changing(peers: number[] = []): Solo {
   return solo;
 }
 
-/** Returns a backup in view 1 that lacks the base, and that base. */
+/** Returns a follower in view 1 that lacks the base, and that base. */
 function withoutBase(): { solo: Solo; base: Block } {
   const solo = replica();
   const base = solo.block();
@@ -264,13 +264,17 @@ t.test('GEN-4: a step whose condition does not hold stops the replica', async (t
   t.strictSame(new Set(WRONG_CALLS.map(([step]) => step)), new Set(steps), 'every step of the proof is tried');
 });
 
-/** Returns the files of the core that a section of SECURITY.md names. A name without a folder is in the last folder. */
+/** Returns the text below a heading of the architecture, up to the next heading. */
+function sectionOf(heading: string): string {
+  const page = readFileSync(projectPath('docs/explain/architecture.md'), 'utf8');
+  return page.split(/^#+ /m).find((each) => each.startsWith(heading)) ?? '';
+}
+
+/** Returns the files that a section names. A name without a folder is in the last folder. */
 function filesUnder(heading: string): string[] {
-  const page = readFileSync(projectPath('SECURITY.md'), 'utf8');
-  const section = page.split(/^#+ /m).find((each) => each.startsWith(heading)) ?? '';
   const files: string[] = [];
   let folder = '';
-  for (const [, named, file] of section.matchAll(/`([\w/-]+\/)?([\w-]+\.ts)?`/g)) {
+  for (const [, named, file] of sectionOf(heading).matchAll(/`([\w/-]+\/)?([\w-]+\.ts)?`/g)) {
     folder = named ?? folder;
     if (file !== undefined) files.push(folder + file);
   }
@@ -296,18 +300,13 @@ function escapesIn({ imports, text }: Source): string[] {
   return [...privileged, ...(text.match(UNCHECKED_WRITE) ?? [])];
 }
 
-t.test('GEN-4: SECURITY.md puts each file of the core on one side, and no optimisation has write access', async (t) => {
+t.test('GEN-4: each file of the core is listed on one side, and no optimisation has write access', async (t) => {
   const trusted = filesUnder('The trusted files');
   const untrusted = filesUnder('The optimisations');
   const isOfCore = (path: string) => /^protocol\/(pbft|engine)\//.test(path);
   const paths = sources.map(({ path }) => path);
 
   t.strictSame([...trusted, ...untrusted].filter(isOfCore).sort(), paths.filter(isOfCore).sort());
-  t.strictSame(
-    trusted.filter((path) => !paths.includes(path)),
-    [],
-    'the named files exist',
-  );
   for (const source of sources.filter(({ path }) => untrusted.includes(path)))
     t.strictSame(escapesIn(source), [], source.path);
 
@@ -320,4 +319,52 @@ t.test('GEN-4: SECURITY.md puts each file of the core on one side, and no optimi
     'Object.assign(s.view, { base: null });',
   ];
   for (const code of plantedEscapes) t.equal(escapesIn(sourceOf('protocol/pbft/lanes.ts', code)).length, 1, code);
+});
+
+/** This file only collects the exports of others, so its imports count for the files that use them. */
+const COLLECTOR = 'protocol/verify/verify.ts';
+
+/** Returns the files of this project from which a file takes a name. */
+function filesUsedBy({ imports }: Source): string[] {
+  const collected = sources.find(({ path }) => path === COLLECTOR)!.imports;
+  return imports.flatMap(({ target, own, names }) => {
+    if (target !== COLLECTOR) return own ? target : [];
+    const isTaken = (name: string) => names.length === 0 || names.includes(name);
+    return collected.flatMap((origin) => (origin.names.some(isTaken) ? origin.target : []));
+  });
+}
+
+t.test("GEN-4: the auditor's lists name every file that a trusted file imports, and no other", async (t) => {
+  const trusted = filesUnder('The trusted files');
+  const optimisations = filesUnder('The optimisations');
+  const forProofs = filesUnder('The files for proofs');
+  const others = filesUnder('Other imports');
+  const otherFolders = sectionOf('Other imports').match(/(?<=`)[\w/-]+\/(?=`)/g) ?? [];
+
+  const listed = [...trusted, ...optimisations, ...forProofs, ...others];
+  const missing = listed.filter((listedPath) => !sources.some(({ path }) => path === listedPath));
+  t.strictSame(missing, [], 'the named files exist');
+  t.equal(new Set(listed).size, listed.length, 'no file is named twice');
+
+  const mayBeUsed = (path: string) =>
+    [...trusted, ...optimisations, ...others].includes(path) || otherFolders.some((folder) => path.startsWith(folder));
+  const unlistedIn = (source: Source) => filesUsedBy(source).filter((path) => !mayBeUsed(path));
+  const trustedSources = sources.filter(({ path }) => trusted.includes(path) && path !== COLLECTOR);
+  const unlisted = trustedSources.flatMap((source) => unlistedIn(source).map((path) => `${source.path}: ${path}`));
+  t.strictSame(unlisted, [], 'no trusted file uses a file for proofs, or one that is not listed');
+
+  const used = new Set(trustedSources.flatMap(filesUsedBy));
+  const unused = others.filter((path) => !used.has(path));
+  t.strictSame(unused, [], 'a trusted file uses each of the other imports');
+
+  const isOfVerifiers = (path: string) => /^(protocol\/(chain|epoch|verify)|keys\/guard)\//.test(path);
+  const forgotten = sources.map(({ path }) => path).filter((path) => isOfVerifiers(path) && !listed.includes(path));
+  t.strictSame(forgotten, [], 'every file of the checks and of the guard is listed');
+
+  const plantedImports = [
+    "import { verifyTransactionReceipt } from '../verify/verify.ts';",
+    "import { Audit } from '../verify/audit.ts';",
+    "import { connect } from '../../client/connect.ts';",
+  ];
+  for (const code of plantedImports) t.equal(unlistedIn(sourceOf('protocol/pbft/voting.ts', code)).length, 1, code);
 });
