@@ -369,6 +369,8 @@ const NO_STATE = [
   ],
   // Followers and verifiers keep these outside any core.
   ...['EpochChain', 'Observer'],
+  // The plan of a recovery and a connection keep these outside any core.
+  ...['EpochPlanner', 'ConnectionEpochs'],
   // No-ops are submitted from outside of the core.
   ...['SeenSignatures', 'KeyframeReader', 'KeyframeWriter', 'QuietChainDetector'],
 ];
