@@ -29,11 +29,12 @@ import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts
 import { fetchLatestEpochs } from '../shared/clients.ts';
 import { CommandError } from '../shared/errors.ts';
 import { findNetwork, networkCommand, readNetwork, readNodeConfig } from '../shared/network.ts';
+import { fetchRaw } from '../shared/node-api.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { formatTable, paletteFor, printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { overwriteOption, planOutput } from '../shared/output-files.ts';
 import { chainDataMode, EVIDENCE_FILE } from '../shared/proof-file.ts';
-import { evidenceBytesMax, fetchEvidenceIds, fetchRaw, fetchStatus } from '../shared/replica-http.ts';
+import { evidenceBytesMax, fetchEvidenceIds, fetchStatus } from '../shared/replica-http.ts';
 
 const define = () =>
   networkCommand('evidence')

@@ -11,9 +11,11 @@ import { toHex } from '../../crypto/bytes.ts';
 import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import { type ClusterEvents, type ClusterMember, commandOf, describeExit, LocalCluster } from '../shared/cluster.ts';
 import { CommandError } from '../shared/errors.ts';
+import { describeHttpProblem } from '../shared/http-problems.ts';
 import { findLocalNode } from '../shared/local-apis.ts';
 import { CLIENT_KEY_FILE, GENESIS_FILE } from '../shared/network-files.ts';
-import { describeHttpProblem, fetchGrants, fetchJsonOrProblem, postTransaction } from '../shared/replica-http.ts';
+import { fetchJsonOrProblem, postTransaction } from '../shared/node-api.ts';
+import { fetchGrants } from '../shared/replica-http.ts';
 import {
   type DevClient,
   hasDevAccess,

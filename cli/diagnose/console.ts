@@ -26,9 +26,10 @@ import { fetchLatestEpochs, loadReaderKey, type ReaderOptions, readerCommand } f
 import { readControlFile } from '../shared/control-file.ts';
 import { usageError } from '../shared/errors.ts';
 import { findNetwork, type Network } from '../shared/network.ts';
+import { fetchRaw } from '../shared/node-api.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 import { portOption, servePage } from '../shared/page-server.ts';
-import { evidenceBytesMax, fetchRaw } from '../shared/replica-http.ts';
+import { evidenceBytesMax } from '../shared/replica-http.ts';
 import { agreedLink, agreedProgress, progressSchema, queryMembers } from './member-queries.ts';
 
 const RELAY_MS = 5_000;

@@ -24,9 +24,10 @@ import {
 import { printable, printableUpTo } from '../../protocol/base/printable.ts';
 import { fetchLatestEpochs, loadNodeReaderKey, loadReaderKey, type ReaderOptions } from '../shared/clients.ts';
 import { CommandError } from '../shared/errors.ts';
+import { describeHttpProblem } from '../shared/http-problems.ts';
 import { type Endpoint, findEndpoints, findNetwork, hasOnlyHttpAddresses, type Network } from '../shared/network.ts';
+import { fetchJsonOrProblem } from '../shared/node-api.ts';
 import { paletteFor, printNotice, writeJson, writeLine } from '../shared/output.ts';
-import { describeHttpProblem, fetchJsonOrProblem } from '../shared/replica-http.ts';
 import { integerParser, looksLikeHash, parseHash } from '../shared/values.ts';
 import { queryMembers, stages } from './member-queries.ts';
 

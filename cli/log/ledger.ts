@@ -19,10 +19,11 @@ import { EXIT, explainError, printError, usageError } from '../shared/errors.ts'
 import { InputError, parseJsonText, readBoundedFile, readTextFile, tryReadJsonFile } from '../shared/input-files.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefaultTarget, networkCommand, readNetwork } from '../shared/network.ts';
+import { resolveNodeAddress } from '../shared/node-api.ts';
 import { type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
 import { commandLine, printNotice, ReaderGone, writeJson, writeLine } from '../shared/output.ts';
 import { type OutputKind, PRIVATE, planOutput } from '../shared/output-files.ts';
-import { fetchStatus, resolveNodeAddress } from '../shared/replica-http.ts';
+import { fetchStatus } from '../shared/replica-http.ts';
 import {
   decodeSavedTransaction,
   decodeTransactionHex,

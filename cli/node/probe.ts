@@ -19,6 +19,7 @@ import { noOpTransaction } from '../../protocol/engine/no-op.ts';
 import { EPOCH_PROOF_BYTES_MAX } from '../../protocol/wire/limits.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
+import { isCertificateProblem } from '../shared/http-problems.ts';
 import { parseJsonText, readTextFile } from '../shared/input-files.ts';
 import { LocalNode } from '../shared/local-apis.ts';
 import {
@@ -29,9 +30,9 @@ import {
   readNodeConfig,
   sendsOverHttpOption,
 } from '../shared/network.ts';
+import { answerBytesMax, fetchJsonOrProblem } from '../shared/node-api.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { commandLine, printNotice } from '../shared/output.ts';
-import { answerBytesMax, fetchJsonOrProblem, isCertificateProblem } from '../shared/replica-http.ts';
 import { readSingleToken, requireTokenProtection } from '../shared/token-files.ts';
 
 /** The proofs of this many epochs, in hex, fill at most half of an answer. */

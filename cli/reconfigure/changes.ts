@@ -15,7 +15,7 @@ import { decodeControl, decodeEpochProof, type EpochChain } from '../../protocol
 import { CommandError, usageError } from '../shared/errors.ts';
 import { networkCommand, readNetwork } from '../shared/network.ts';
 import { printNotice, writeJson, writeLine } from '../shared/output.ts';
-import { fetchEpochsFromAll, longestEpochChain } from '../shared/replica-http.ts';
+import { fetchEpochsFromAll, longestEpochChain } from '../shared/replica-epochs.ts';
 import type { EpochOptions } from './control.ts';
 
 export function changesCommand() {

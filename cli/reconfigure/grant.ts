@@ -27,16 +27,12 @@ import { CommandError, usageError } from '../shared/errors.ts';
 import { fromCheckedHex, readJsonFile, tryReadJsonFile } from '../shared/input-files.ts';
 import { openSigningKey, resolvePublicKey, signWithOption } from '../shared/key-files.ts';
 import { announceDefaultTarget, findEndpoints, findNetwork, type Network, networkCommand } from '../shared/network.ts';
+import { fetchJsonOrProblem } from '../shared/node-api.ts';
 import { collectValues, type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
 import { formatTable, printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { type OutputKind, overwriteOption, PUBLIC, planOutput } from '../shared/output-files.ts';
-import {
-  dropUnrecoveredEndpoints,
-  fetchEpochsFromAll,
-  fetchGrants,
-  fetchJsonOrProblem,
-  type GrantLists,
-} from '../shared/replica-http.ts';
+import { dropUnrecoveredEndpoints, fetchEpochsFromAll } from '../shared/replica-epochs.ts';
+import { fetchGrants, type GrantLists } from '../shared/replica-http.ts';
 import { integerParser, parseFutureTime } from '../shared/values.ts';
 import { surveyCurrentEpoch } from './control.ts';
 import { describeRemainingRights } from './leavers.ts';

@@ -30,7 +30,8 @@ import { loadNodeReaderKey } from '../shared/clients.ts';
 import { CommandError } from '../shared/errors.ts';
 import type { Network } from '../shared/network.ts';
 import { printNotice } from '../shared/output.ts';
-import { fetchEpochsFromAll, fetchStatus, longestEpochChain, type NodeStatus } from '../shared/replica-http.ts';
+import { fetchEpochsFromAll, longestEpochChain } from '../shared/replica-epochs.ts';
+import { fetchStatus, type NodeStatus } from '../shared/replica-http.ts';
 
 const CHECK_MS = 20;
 /** A member hears a running peer at least once in the longer of these two times. */

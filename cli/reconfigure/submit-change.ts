@@ -33,9 +33,11 @@ import {
 } from '../../protocol/verify/verify.ts';
 import { openClient } from '../shared/clients.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
+import { accessProblemTexts } from '../shared/http-problems.ts';
 import type { Network } from '../shared/network.ts';
+import { postTransaction } from '../shared/node-api.ts';
 import { printNotice } from '../shared/output.ts';
-import { accessProblemTexts, fetchEpochs, lacksRecovery, postTransaction } from '../shared/replica-http.ts';
+import { fetchEpochs, lacksRecovery } from '../shared/replica-epochs.ts';
 import { describeLoneLimit } from './epoch-plan.ts';
 
 const POLL_MS = 20;

@@ -20,10 +20,11 @@ import type { SecretKey } from '../../keys/keypair.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
 import { fetchLatestEpochs, loadReaderKey, type ReaderOptions, resolveMemberUrl } from './clients.ts';
+import { describeHttpProblem } from './http-problems.ts';
 import { readLastError } from './last-error.ts';
 import { localAddressOf } from './local-address.ts';
 import { type Endpoint, findEndpoints, findNetwork, hasOnlyHttpAddresses, type Network } from './network.ts';
-import { describeHttpProblem, fetchJsonOrProblem } from './replica-http.ts';
+import { fetchJsonOrProblem } from './node-api.ts';
 
 export interface HealthCheck extends Pick<Network, 'localNode' | 'endpoints'> {
   readonly overview: NetworkOverview;

@@ -27,7 +27,7 @@ import { networkCommand } from './network.ts';
 import type { OptionsOf } from './options.ts';
 import { passphraseFileOption } from './options.ts';
 import { printNotice } from './output.ts';
-import { fetchEpochsFromAll, lacksRecovery, preferredEpochChain } from './replica-http.ts';
+import { fetchEpochsFromAll, lacksRecovery, preferredEpochChain } from './replica-epochs.ts';
 
 type ReachableNetwork = Pick<Network, 'genesis' | 'epochs' | 'replicas'> & Partial<Pick<Network, 'endpoints'>>;
 

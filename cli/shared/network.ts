@@ -40,9 +40,9 @@ import { CommandError, unwrapOrThrow, usageError } from './errors.ts';
 import { parseJsonText, readBoundedFile, readTextFile } from './input-files.ts';
 import { LocalNode, registerIfLocal } from './local-apis.ts';
 import { CLIENT_KEY_FILE, CONFIG_FILE, GENESIS_FILE } from './network-files.ts';
+import { setTokenSources } from './node-api.ts';
 import { formatUrlHost, type OptionsOf } from './options.ts';
 import { printNotice } from './output.ts';
-import { setTokenSources } from './replica-http.ts';
 import { allowTokensOverHttp } from './token-files.ts';
 
 // ---- the command line -------------------------------------------------------------------------------------------

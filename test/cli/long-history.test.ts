@@ -10,7 +10,7 @@ import { Readable } from 'node:stream';
 import t, { type Test } from 'tap';
 import { readControlFile, updateControlFile } from '../../cli/shared/control-file.ts';
 import { loadEpochs } from '../../cli/shared/epochs-file.ts';
-import { fetchEpochs } from '../../cli/shared/replica-http.ts';
+import { fetchEpochs } from '../../cli/shared/replica-epochs.ts';
 import { verifyProof } from '../../client/index.ts';
 import { CHAIN_TAG, encodeChainBlockRecord, encodeProofRecord } from '../../client/proofs/chain-records.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';

@@ -9,7 +9,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { mock } from 'node:test';
 import t from 'tap';
-import { fetchJsonOrProblem } from '../../cli/shared/replica-http.ts';
+import { fetchJsonOrProblem } from '../../cli/shared/node-api.ts';
 import { DnsCache } from '../../client/net/lookup.ts';
 import { knownAddresses } from '../../daemon/node/epoch-scout.ts';
 import { modulePath } from '../../daemon/process/project-files.ts';

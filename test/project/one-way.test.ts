@@ -31,7 +31,7 @@ const rules: readonly Rule[] = [
     allowed: {
       'cli/outline.ts': 'it parses a file of the build',
       'cli/app/watched.ts': 'it parses its own trace',
-      'cli/shared/replica-http.ts': "it parses a node's answers",
+      'cli/shared/node-api.ts': "it parses a node's answers",
       'cli/shared/cluster.ts': "it parses a replica's log",
     },
   },

@@ -21,14 +21,10 @@ import type { EpochChain, EpochDocument } from '../../../protocol/verify/verify.
 import { dropRootToNodeUser } from '../../shared/drop-root.ts';
 import { loadEpochs, ownEpochsFile } from '../../shared/epochs-file.ts';
 import { httpUrlOf } from '../../shared/network.ts';
+import { fetchJson } from '../../shared/node-api.ts';
 import { withNodeLog } from '../../shared/node-files.ts';
-import {
-  fetchEpochs,
-  fetchJson,
-  fetchStatus,
-  type NodeStatus,
-  preferredEpochChain,
-} from '../../shared/replica-http.ts';
+import { fetchEpochs, preferredEpochChain } from '../../shared/replica-epochs.ts';
+import { fetchStatus, type NodeStatus } from '../../shared/replica-http.ts';
 import { type DoctorFinding, failureFinding, okFinding, warningFinding } from './finding.ts';
 
 const STOP_AND_ASK_AGAIN = 'stop the node, and run `synod doctor` again, which then reads its log';

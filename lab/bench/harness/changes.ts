@@ -13,8 +13,9 @@ import {
   OPERATORS_DIRECTORY,
   REPLICA_KEY_FILE,
 } from '../../../cli/shared/network-files.ts';
+import { postTransaction } from '../../../cli/shared/node-api.ts';
 import { findFreePortRange } from '../../../cli/shared/ports.ts';
-import { fetchEpochs, postTransaction } from '../../../cli/shared/replica-http.ts';
+import { fetchEpochs } from '../../../cli/shared/replica-epochs.ts';
 import { native } from '../../../crypto/native.ts';
 import type { NodeConfigDocument } from '../../../daemon/config.ts';
 import { Authority } from '../../../keys/authority.ts';

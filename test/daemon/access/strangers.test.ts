@@ -8,7 +8,7 @@ import { createServer as createHttpServer } from 'node:http';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
 import t, { type Test } from 'tap';
-import { fetchJsonOrProblem, postTransaction } from '../../../cli/shared/replica-http.ts';
+import { fetchJsonOrProblem, postTransaction } from '../../../cli/shared/node-api.ts';
 import { connect as connectClient } from '../../../client/index.ts';
 import { keyHintFor } from '../../../client/net/key-hint.ts';
 import { type OpenSocket, openWebSocket } from '../../../client/net/socket.ts';

@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t, { type Test } from 'tap';
-import { fetchEpochsFromAll } from '../../../cli/shared/replica-http.ts';
+import { fetchEpochsFromAll } from '../../../cli/shared/replica-epochs.ts';
 import { type ClientOptions, connect } from '../../../client/index.ts';
 import { type OpenSocket, openWebSocket } from '../../../client/net/socket.ts';
 import { encodeEpochsFile } from '../../../client/proofs/epochs-file.ts';

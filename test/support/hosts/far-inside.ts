@@ -7,7 +7,7 @@ import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { connect, createServer as createTcpServer } from 'node:net';
 import { pipeline } from 'node:stream';
-import { fetchJsonOrProblem } from '../../../cli/shared/replica-http.ts';
+import { fetchJsonOrProblem } from '../../../cli/shared/node-api.ts';
 import { FIRST_ANSWER_MS } from '../../../client/net/dial-times.ts';
 import { openWebSocket } from '../../../client/net/socket.ts';
 import { exitNow } from '../../../daemon/process/exit.ts';

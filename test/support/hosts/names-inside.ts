@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { fetchJsonOrProblem } from '../../../cli/shared/replica-http.ts';
+import { fetchJsonOrProblem } from '../../../cli/shared/node-api.ts';
 import { abortableDnsLookup } from '../../../client/net/lookup.ts';
 import { openWebSocket } from '../../../client/net/socket.ts';
 import { exitNow } from '../../../daemon/process/exit.ts';
