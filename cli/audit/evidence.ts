@@ -29,7 +29,7 @@ import type { EpochChain, ProvenEvidence } from '../../protocol/verify/verify.ts
 import { fetchLatestEpochs } from '../shared/clients.ts';
 import { CommandError } from '../shared/errors.ts';
 import { findNetwork, networkCommand, readNetwork, readNodeConfig } from '../shared/network.ts';
-import { fetchRaw } from '../shared/node-api.ts';
+import type { NodeApi } from '../shared/node-api.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { formatTable, paletteFor, printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { overwriteOption, planOutput } from '../shared/output-files.ts';
@@ -150,17 +150,17 @@ async function fetchNetworkEvidence(options: Options): Promise<CollectedEvidence
 
   const sources: SourceRecords[] = [];
   const unknown = replicas.filter(({ name }) => !endpoints.some((endpoint) => endpoint.name === name));
-  for (const { name: known, http } of [...endpoints, ...unknown]) {
-    const name = known ?? `${http}`;
-    const answering = http === null || known === null ? undefined : await fetchStatus(http, options.timeout);
+  for (const { name: known, api } of [...endpoints, ...unknown.map(({ name }) => ({ name, api: null }))]) {
+    const name = known ?? `${api?.url}`;
+    const answering = api === null || known === null ? undefined : await fetchStatus(api, options.timeout);
     if (answering && answering.node.name !== known) {
-      printNotice(`${name}: another replica answers at ${http}; run this with --offline on its host`);
+      printNotice(`${name}: another replica answers at ${api?.url}; run this with --offline on its host`);
       continue;
     }
 
-    const theirs = http === null ? null : await fetchEvidence(name, http, { genesis, epochs }, options.timeout);
-    if (http === null) printNotice(`${name}: its HTTP API is not known; run this with --offline on its host`);
-    else if (theirs === null) printNotice(`${name}: no answer from ${http}`);
+    const theirs = api === null ? null : await fetchEvidence(name, api, { genesis, epochs }, options.timeout);
+    if (api === null) printNotice(`${name}: its HTTP API is not known; run this with --offline on its host`);
+    else if (theirs === null) printNotice(`${name}: no answer from ${api.url}`);
     if (theirs !== null) sources.push(theirs);
   }
 
@@ -175,11 +175,11 @@ async function fetchNetworkEvidence(options: Options): Promise<CollectedEvidence
 /** Returns the verified records of one replica. Null if its list of files is missing, late or malformed. */
 async function fetchEvidence(
   from: string,
-  http: string,
+  api: NodeApi,
   history: History,
   timeoutMs: number,
 ): Promise<SourceRecords | null> {
-  const ids = await fetchEvidenceIds(http, timeoutMs);
+  const ids = await fetchEvidenceIds(api, timeoutMs);
   if (ids === null) return null;
 
   const records: SourceRecords['records'][number][] = [];
@@ -192,7 +192,7 @@ async function fetchEvidence(
     }
 
     const fileBytesMax = evidenceBytesMax(history.epochs);
-    const answer = await fetchRaw(`${http}/v1/evidence/${encodeURIComponent(id)}`, timeoutMs, fileBytesMax);
+    const answer = await api.fetchRaw(`/v1/evidence/${encodeURIComponent(id)}`, timeoutMs, fileBytesMax);
     if (answer === null) {
       printNotice(`${from}: left out a file: it is late or too large`);
       continue;

@@ -15,6 +15,7 @@ import { loadDriverSetup } from '../shared/drivers.ts';
 import { usageError } from '../shared/errors.ts';
 import { findGenesis, findNetwork, type KnownReplica } from '../shared/network.ts';
 import { CONFIG_FILE, createLocalNetwork } from '../shared/network-files.ts';
+import type { NodeApi } from '../shared/node-api.ts';
 import { claimFreePortRange } from '../shared/ports.ts';
 import { createDevAccess } from './dev-access.ts';
 import { assignRpcPorts, devSettingsOf, rpcUrlsOf } from './dev-driver.ts';
@@ -42,7 +43,7 @@ export interface DevProcessChoice extends InspectOptions {
 
 export interface DevMember extends ClusterMember {
   readonly url: string;
-  readonly http: string | null;
+  readonly api: NodeApi | null;
   readonly rpcUrl: string | null;
 }
 
@@ -80,7 +81,7 @@ export async function createDevNetwork(directory: string, choice: DevNetworkChoi
 /** Returns how to run each replica that has its folder in the directory. */
 export async function planDevProcesses(directory: string, choice: DevProcessChoice): Promise<DevPlan> {
   const { module, args, isForTest } = choice;
-  const { replicas } = findNetwork({ network: directory });
+  const { replicas, endpoints } = findNetwork({ network: directory });
   const configPathOf = (name: string) => resolve(join(directory, name, CONFIG_FILE));
   const present = replicas.filter(({ name }) => existsSync(configPathOf(name)));
   const names = present.map(({ name }) => name);
@@ -97,12 +98,13 @@ export async function planDevProcesses(directory: string, choice: DevProcessChoi
   const rpcUrls = setup === undefined ? [] : rpcUrlsOf(setup, local);
   const debugTarget = await chooseDebugTarget(choice, names, executing);
 
-  const members = present.map(({ name, url, http }): DevMember => {
+  const members = present.map(({ name, url }): DevMember => {
     const own = local[executing.indexOf(name)]?.map((arg) => `--app-option=${arg}`);
     const program = [modulePath('cli/main.ts'), 'start', '--dev', ...(own ? [`--app=${module}`, ...own] : [])];
     const debuggerPort = name === debugTarget?.replica ? debugTarget.port : undefined;
     const rpcUrl = rpcUrls[executing.indexOf(name)] ?? null;
-    return { name, url, http, rpcUrl, program, config: configPathOf(name), debuggerPort, logFile: null };
+    const api = endpoints.find((each) => each.name === name)?.api ?? null;
+    return { name, url, api, rpcUrl, program, config: configPathOf(name), debuggerPort, logFile: null };
   });
 
   const driver = setup && { setup, options: local };

@@ -12,9 +12,7 @@ import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import { type ClusterEvents, type ClusterMember, commandOf, describeExit, LocalCluster } from '../shared/cluster.ts';
 import { CommandError } from '../shared/errors.ts';
 import { describeHttpProblem } from '../shared/http-problems.ts';
-import { findLocalNode } from '../shared/local-apis.ts';
 import { CLIENT_KEY_FILE, GENESIS_FILE } from '../shared/network-files.ts';
-import { fetchJsonOrProblem, postTransaction } from '../shared/node-api.ts';
 import { fetchGrants } from '../shared/replica-http.ts';
 import {
   type DevClient,
@@ -124,7 +122,7 @@ export class DevCluster extends LocalCluster {
     await this.#awaitMember(members[0]!, deadline, async (member) => {
       if ((await findMissingGrant(member)) === null) return null;
       const grant = await signDevGrant(directory, genesis, client, Date.now());
-      const answer = await postTransaction(member.http!, grant, REQUEST_MS_MAX);
+      const answer = await member.api!.postTransaction(grant, REQUEST_MS_MAX);
       return answer?.code === null ? null : `it does not accept a grant: ${answer?.message ?? 'no answer'}`;
     });
     await Promise.all(members.map((member) => this.#awaitMember(member, deadline, findMissingGrant)));
@@ -160,10 +158,10 @@ export class DevCluster extends LocalCluster {
       clientKeyFile: join(directory, CLIENT_KEY_FILE),
       issuerKeyFile: hasAccess ? join(directory, ISSUER_KEY_FILE) : null,
       members: members.map((member) => {
-        const { name, http, url, rpcUrl } = member;
+        const { name, api, url, rpcUrl } = member;
         const pid = this.pidOf(name);
         if (pid === undefined) throw this.#failures.get(name);
-        return { name, httpUrl: http ?? '', url, rpcUrl, pid, command: commandOf(member) };
+        return { name, httpUrl: api?.url ?? '', url, rpcUrl, pid, command: commandOf(member) };
       }),
     };
   }
@@ -173,9 +171,9 @@ export class DevCluster extends LocalCluster {
   }
 }
 
-async function findNotReadyReason({ http }: DevMember): Promise<string | null> {
-  if (http === null) return null;
-  const answer = await fetchJsonOrProblem(`${http}/readyz`, REQUEST_MS_MAX);
+async function findNotReadyReason({ api }: DevMember): Promise<string | null> {
+  if (api === null) return null;
+  const answer = await api.fetchJsonOrProblem('/readyz', REQUEST_MS_MAX);
   if ('problem' in answer) return describeHttpProblem(answer.problem);
   if (answer.status === 200) return null;
   return refusalSchema.safeParse(answer.json).data?.error.message ?? `/readyz answers ${answer.status}`;
@@ -186,13 +184,13 @@ async function findNotReadyReason({ http }: DevMember): Promise<string | null> {
  * A member runs on without that port (HTTP-19), and then the answers at its URL come from another program.
  * @throws CommandError port-taken
  */
-async function findMissingPortReason({ name, http }: DevMember): Promise<string | null> {
-  const node = http === null ? undefined : findLocalNode(http);
-  if (http === null || node === undefined) return null;
+async function findMissingPortReason({ name, api }: DevMember): Promise<string | null> {
+  const node = api?.localNode;
+  if (api === null || node === undefined) return null;
 
   const signal = AbortSignal.timeout(REQUEST_MS_MAX);
   const isRunning = await node.isRunning(signal);
-  if (isRunning && (await node.holdsPortOf(http, signal))) return null;
+  if (isRunning && (await node.holdsPortOf(api.url, signal))) return null;
   if (isRunning && !signal.aborted) throw portTakenError(name);
   return 'it does not answer';
 }

@@ -105,7 +105,7 @@ class SupervisedNetwork {
     const deadline = performance.now() + this.#options.timeoutMs;
     for (; performance.now() < deadline; await pause(POLL_MS)) {
       const members = this.#listActiveMembers();
-      const statuses = await Promise.all(members.map(({ http }) => fetchStatus(http!, REQUEST_MS_MAX)));
+      const statuses = await Promise.all(members.map(({ api }) => fetchStatus(api!, REQUEST_MS_MAX)));
       const view = Math.max(...statuses.map((status) => status?.view ?? 0));
       const leader = members.find(({ name }, index) => {
         const status = statuses[index];

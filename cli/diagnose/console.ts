@@ -26,7 +26,6 @@ import { fetchLatestEpochs, loadReaderKey, type ReaderOptions, readerCommand } f
 import { readControlFile } from '../shared/control-file.ts';
 import { usageError } from '../shared/errors.ts';
 import { findNetwork, type Network } from '../shared/network.ts';
-import { fetchRaw } from '../shared/node-api.ts';
 import { printNotice, writeLine } from '../shared/output.ts';
 import { portOption, servePage } from '../shared/page-server.ts';
 import { evidenceBytesMax } from '../shared/replica-http.ts';
@@ -118,8 +117,8 @@ async function relayToAnyNode(path: string, { endpoints, epochs }: Network) {
 
   // The explorer asks for other proofs with its last epoch, so only an evidence file carries the whole history.
   const bytesMax = path.startsWith('/v1/evidence/') ? evidenceBytesMax(epochs) : undefined;
-  for (const { http } of endpoints) {
-    const answer = http === null ? null : await fetchRaw(http + path, RELAY_MS, bytesMax, { [BROWSING_HEADER]: '1' });
+  for (const { api } of endpoints) {
+    const answer = api === null ? null : await api.fetchRaw(path, RELAY_MS, bytesMax, { [BROWSING_HEADER]: '1' });
     if (answer !== null && answer.status !== 401) last = { ...answer, contentType: 'application/octet-stream' };
     if (answer?.status === 200) break;
   }

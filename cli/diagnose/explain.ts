@@ -26,7 +26,6 @@ import { fetchLatestEpochs, loadNodeReaderKey, loadReaderKey, type ReaderOptions
 import { CommandError } from '../shared/errors.ts';
 import { describeHttpProblem } from '../shared/http-problems.ts';
 import { type Endpoint, findEndpoints, findNetwork, hasOnlyHttpAddresses, type Network } from '../shared/network.ts';
-import { fetchJsonOrProblem } from '../shared/node-api.ts';
 import { paletteFor, printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { integerParser, looksLikeHash, parseHash } from '../shared/values.ts';
 import { queryMembers, stages } from './member-queries.ts';
@@ -130,7 +129,7 @@ async function fetchSignedExplanations(subject: string, options: Options): Promi
 
   const key = await (options.key === undefined ? loadNodeReaderKey(network) : loadReaderKey(options, network));
   const members = network.epochs.last.members.map(({ name }): Ask => {
-    const http = network.endpoints.find((endpoint) => endpoint.name === name)?.http ?? null;
+    const http = network.endpoints.find((endpoint) => endpoint.name === name)?.api?.url ?? null;
     const queryOptions = { timeoutMs: options.timeout, isAsked: (each: string) => each === name };
     return async (question) => {
       const answers = await queryMembers(network, key, topicOf(question), answerSchema, queryOptions);
@@ -157,14 +156,15 @@ function fetchHttpExplanations(subject: string, options: Options): Promise<Inqui
 }
 
 async function fetchExplanation(
-  { name: known, http }: Endpoint,
+  { name: known, api }: Endpoint,
   question: ProgressQuestion,
   timeout: number,
 ): Promise<ReplicaReply> {
+  const http = api?.url ?? null;
   const name = printable(known ?? http ?? 'replica');
-  if (http === null) return { http, name, answer: null, problem: 'no-http-api' };
+  if (api === null) return { http, name, answer: null, problem: 'no-http-api' };
 
-  const answer = await fetchJsonOrProblem(`${http}/${explanationPath(question)}`, timeout);
+  const answer = await api.fetchJsonOrProblem(`/${explanationPath(question)}`, timeout);
   if ('problem' in answer) return { http, name, answer: null, problem: answer.problem };
   const parsed = answerSchema.safeParse(answer.json);
   if (!parsed.success) return { http, name, answer: null, problem: answer.status === 503 ? 'busy' : 'not-synod' };

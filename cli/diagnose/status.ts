@@ -54,9 +54,7 @@ async function printStatus(options: OptionsOf<typeof define>): Promise<void> {
 
   const { members, level, headline, service, node, chain } = health.overview;
   const others = health.endpoints.filter(({ name }) => !members.some((member) => member.name === name && member.own));
-  const statuses = await Promise.all(
-    others.map(({ http }) => (http === null ? null : fetchStatus(http, options.timeout))),
-  );
+  const statuses = await Promise.all(others.map(({ api }) => api && fetchStatus(api, options.timeout)));
   const observers = statuses.flatMap((each, index) => {
     if (!each?.node.observer || each.chain.chainId !== chain.chainId) return [];
     const hasExpectedName = (others[index]!.name ?? each.node.name) === each.node.name;

@@ -40,7 +40,6 @@ import { printableUpTo } from '../../protocol/base/printable.ts';
 import { checkHealth, type HealthCheck } from '../shared/check-health.ts';
 import { readerCommand } from '../shared/clients.ts';
 import { EXIT, usageError } from '../shared/errors.ts';
-import { fetchJsonOrProblem } from '../shared/node-api.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { formatTable, paletteFor, writeJson, writeLine } from '../shared/output.ts';
 import { isSystemdNodeConfig, unitAdvice } from '../shared/systemd-advice.ts';
@@ -132,10 +131,10 @@ async function fetchRecentIncidents({ reader, endpoints }: HealthCheck, sinceMs:
   const lists = signed ?? new Map<string, IncidentList>();
   const oneHonest = reader && lists.size > 0 ? quorumsOf(reader.network.epochs.last).oneHonest : Infinity;
 
-  const unsigned = (lists.size > 0 ? [] : endpoints).map(async ({ name, http }) => {
-    const answer = http === null ? {} : await fetchJsonOrProblem(`${http}/v1/incidents`, timeoutMs);
+  const unsigned = (lists.size > 0 ? [] : endpoints).map(async ({ name, api }) => {
+    const answer = api === null ? {} : await api.fetchJsonOrProblem('/v1/incidents', timeoutMs);
     const list = 'json' in answer && incidentListSchema.safeParse(answer.json).data;
-    if (list) lists.set(name ?? http!, list);
+    if (list) lists.set(name ?? api!.url, list);
   });
   await Promise.all(unsigned);
 

@@ -19,7 +19,7 @@ import { EXIT, explainError, printError, usageError } from '../shared/errors.ts'
 import { InputError, parseJsonText, readBoundedFile, readTextFile, tryReadJsonFile } from '../shared/input-files.ts';
 import { openKeyFile } from '../shared/key-files.ts';
 import { announceDefaultTarget, networkCommand, readNetwork } from '../shared/network.ts';
-import { resolveNodeAddress } from '../shared/node-api.ts';
+import type { NodeApi } from '../shared/node-api.ts';
 import { type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
 import { commandLine, printNotice, ReaderGone, writeJson, writeLine } from '../shared/output.ts';
 import { type OutputKind, PRIVATE, planOutput } from '../shared/output-files.ts';
@@ -149,18 +149,17 @@ const withLedgerExitCodes =
 
 async function createLedgerClient(options: Options): Promise<LedgerClient> {
   const { document, genesis, epochs, endpoints } = readNetwork(options);
-  const known = endpoints.flatMap(({ http }) => http ?? []);
-  const given = known.filter((http) => options.replica?.some(({ url }) => url === http));
-  const urls = given.length > 0 ? given : known;
-  if (urls[0] === undefined) throw usageError('no HTTP API is known', 'Give --replica http://HOST:PORT.');
+  const known = endpoints.flatMap(({ api }) => api ?? []);
+  const given = known.filter((api) => options.replica?.some(({ url }) => url === api.url));
+  const apis = given.length > 0 ? given : known;
+  if (apis[0] === undefined) throw usageError('no HTTP API is known', 'Give --replica http://HOST:PORT.');
 
   // The status needs the same role as a read, so a node for which this user has no token is skipped too.
-  const probe = async (each: string) => ((await fetchStatus(each, PROBE_MS)) ? each : Promise.reject());
-  const url = (urls.length > 1 && (await Promise.any(urls.map(probe)).catch(() => null))) || urls[0];
+  const probe = async (each: NodeApi) => ((await fetchStatus(each, PROBE_MS)) ? each : Promise.reject());
+  const first = (apis.length > 1 && (await Promise.any(apis.map(probe)).catch(() => null))) || apis[0];
 
-  const nodes = await Promise.all(
-    [...new Set([url, ...urls])].map((each) => resolveNodeAddress(each, options.timeout)),
-  );
+  const byUrl = new Map([first, ...apis].map((api) => [api.url, api]));
+  const nodes = await Promise.all([...byUrl.values()].map((api) => api.resolveAddress(options.timeout)));
   const history = { epochs: epochs.proofs, recoveries: genesis.recoveries ?? [] };
   return new LedgerClient({ genesis: document, urls: nodes, timeoutMs: options.timeout, ...history });
 }

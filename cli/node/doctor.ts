@@ -13,7 +13,7 @@ import { READER_KEY_HELP } from '../shared/clients.ts';
 import { testSwitchableDriverSettings } from '../shared/driver-trial.ts';
 import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { EXIT, unwrapOrThrow } from '../shared/errors.ts';
-import { loadNodeConfigAsOwner, nodeArgument, sendsOverHttpOption } from '../shared/network.ts';
+import { loadNodeConfigAsOwner, nodeArgument, ownApiOf, sendsOverHttpOption } from '../shared/network.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { formatTable, paletteFor, writeJson, writeLine } from '../shared/output.ts';
 import { checkBackup } from './doctor/backup.ts';
@@ -69,7 +69,7 @@ const failedTrialResult = (error: unknown) => ({
 });
 
 /** Runs all checks and prints their results. */
-async function runDoctor(node: string | undefined, { timeout, key, json }: Options) {
+async function runDoctor(node: string | undefined, { timeout, key, json, allowHttp }: Options) {
   const config = loadNodeConfigAsOwner(node);
   const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
   const { member } = config;
@@ -78,7 +78,7 @@ async function runDoctor(node: string | undefined, { timeout, key, json }: Optio
   if (forged !== null) return printReport({ member, checks: [{ check: 'epoch', ...forged }] }, json);
 
   const epochs = loadEpochs(genesis, ownEpochsFile(config));
-  const { isRunning, peers, overview } = await surveyMembers(config, key, timeout);
+  const { isRunning, peers, overview } = await surveyMembers(config, { key, allowHttp }, timeout);
   const { parameters, members } = epochs.last;
   const address = usableAddress(members.find(({ name }) => name === config.member)?.address);
 
@@ -113,7 +113,8 @@ async function runDoctor(node: string | undefined, { timeout, key, json }: Optio
   if (tried) checks.push({ check: 'worst-block', result: tried.remedy === null ? 'ok' : 'warn', ...tried });
 
   // This check comes last, because it may give up root's rights.
-  checks.push(await runCheck('epoch', () => checkEpoch(config, genesis, { isRunning, timeoutMs: timeout })));
+  const api = ownApiOf(config, { allowHttp });
+  checks.push(await runCheck('epoch', () => checkEpoch(config, genesis, api, { isRunning, timeoutMs: timeout })));
   return printReport({ member, running: isRunning, checks }, json);
 }
 

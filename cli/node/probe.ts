@@ -23,14 +23,14 @@ import { isCertificateProblem } from '../shared/http-problems.ts';
 import { parseJsonText, readTextFile } from '../shared/input-files.ts';
 import { LocalNode } from '../shared/local-apis.ts';
 import {
-  httpUrlOf,
   localUrl,
   nodeArgument,
+  ownApiOf,
   readNetwork,
   readNodeConfig,
   sendsOverHttpOption,
 } from '../shared/network.ts';
-import { answerBytesMax, fetchJsonOrProblem } from '../shared/node-api.ts';
+import { answerBytesMax } from '../shared/node-api.ts';
 import { type OptionsOf, timeoutOption } from '../shared/options.ts';
 import { commandLine, printNotice } from '../shared/output.ts';
 import { readSingleToken, requireTokenProtection } from '../shared/token-files.ts';
@@ -77,11 +77,12 @@ async function probeNode(node: string | undefined, { ready, timeout, tokenFile, 
   if (tokenFile !== undefined) throw usageError('--token-file needs --url');
   if (caFile !== undefined) throw usageError('--ca-file needs --url');
   const config = readNodeConfig(node);
-  const base = httpUrlOf(config, 'probe');
-  if (base === null) throw usageError('this replica serves no probes', 'Set `http` in its config, and restart it.');
+  const api = ownApiOf(config, {}, 'probe');
+  if (api === null) throw usageError('this replica serves no probes', 'Set `http` in its config, and restart it.');
 
-  const url = `${base}/${ready ? 'readyz' : 'healthz'}`;
-  const answer = await fetchJsonOrProblem(url, timeout);
+  const path = ready ? '/readyz' : '/healthz';
+  const url = api.url + path;
+  const answer = await api.fetchJsonOrProblem(path, timeout);
   if ('status' in answer && answer.status === 200) return;
 
   // In both cases the node's event loop has answered. A restart would only stop its votes (HTTP-14, HTTP-19).
@@ -90,7 +91,7 @@ async function probeNode(node: string | undefined, { ready, timeout, tokenFile, 
     if (ready) throw new CommandError({ code: 'probe-failed', sentence, remedy });
     printNotice(`${sentence}. ${remedy}`);
   };
-  if (await runsWithoutPort(config, base, timeout))
+  if (await runsWithoutPort(config, api.url, timeout))
     return reportAliveButUnready('does not listen on this port', '`synod why` says why. The node keeps trying.');
   if ('problem' in answer && answer.problem === 'handshake-refused')
     return reportAliveButUnready(
@@ -114,14 +115,15 @@ async function runsWithoutPort(config: NodeConfig, base: string, timeoutMs: numb
 
 async function probeEndToEnd(
   network: string | undefined,
-  { url = '', tokenFile, caFile, timeout }: Options,
+  { url = '', tokenFile, caFile, timeout, allowHttp }: Options,
 ): Promise<void> {
   if (!/^https?:/.test(url) || !URL.canParse(url)) throw usageError('--url: a URL such as https://node.example');
-  const { genesis, epochs } = readNetwork({ network });
+  const { genesis, epochs, endpoints } = readNetwork({ network, replica: [{ name: null, url }] });
+  const localNode = endpoints.find(({ api }) => api?.url === url)?.api?.localNode;
 
   const urlOfRoute = (route: string) => `${url.replace(/\/+$/, '')}/v1/${route}`;
-  const token = tokenFile === undefined ? undefined : readSingleToken(tokenFile, urlOfRoute(''));
-  if (token !== undefined) requireTokenProtection(url);
+  const token = tokenFile === undefined ? undefined : readSingleToken(tokenFile, urlOfRoute(''), localNode);
+  if (token !== undefined) requireTokenProtection(url, { allowHttp });
 
   const ca = caFile === undefined ? undefined : readTextFile(caFile, fileBytesMax);
   if (ca?.includes('-----BEGIN ') === false)

@@ -51,7 +51,7 @@ async function listChanges(options: EpochOptions): Promise<void> {
 async function fetchEpochsOrThrow(options: EpochOptions): Promise<EpochChain> {
   const { genesis, epochs, epochsFile, endpoints } = readNetwork(options);
   const fetched = await fetchEpochsFromAll(
-    endpoints.filter(({ http }) => http !== null),
+    endpoints.filter(({ api }) => api !== null),
     genesis,
   );
 

@@ -471,17 +471,17 @@ async function fetchHeights(network: Network): Promise<readonly ReportedHeight[]
   return [...signed, ...(await Promise.all(others)).flat().filter((each) => !isSigned(each))];
 }
 
-async function fetchHeightOverHttp({ name, http }: Endpoint, { chainId }: Genesis): Promise<ReportedHeight[]> {
-  if (http === null) return [];
-  const status = await fetchStatus(http, FIRST_ANSWER_MS);
+async function fetchHeightOverHttp({ name, api }: Endpoint, { chainId }: Genesis): Promise<ReportedHeight[]> {
+  if (api === null) return [];
+  const status = await fetchStatus(api, FIRST_ANSWER_MS);
   const isOurs = status?.chain.chainId === toHex(chainId);
   // A replica that was given by address reports its own name.
   if (isOurs && (name === null || name === status.node.name))
     return [{ name: status.node.name, height: status.height }];
 
   if (status !== null)
-    printNotice(`${http}: ${isOurs ? 'another replica' : 'a replica of another network'} answers there`);
-  else if (name === null) printNotice(`${http}: no replica answers there`);
+    printNotice(`${api.url}: ${isOurs ? 'another replica' : 'a replica of another network'} answers there`);
+  else if (name === null) printNotice(`${api.url}: no replica answers there`);
   return name === null ? [] : [{ name, height: null }];
 }
 

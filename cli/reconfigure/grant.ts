@@ -27,7 +27,6 @@ import { CommandError, usageError } from '../shared/errors.ts';
 import { fromCheckedHex, readJsonFile, tryReadJsonFile } from '../shared/input-files.ts';
 import { openSigningKey, resolvePublicKey, signWithOption } from '../shared/key-files.ts';
 import { announceDefaultTarget, findEndpoints, findNetwork, type Network, networkCommand } from '../shared/network.ts';
-import { fetchJsonOrProblem } from '../shared/node-api.ts';
 import { collectValues, type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
 import { formatTable, printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { type OutputKind, overwriteOption, PUBLIC, planOutput } from '../shared/output-files.ts';
@@ -311,8 +310,8 @@ async function fetchGrantsFrom(
 
 /** Returns the earliest time that the HTTP APIs give, or 0 if none answers. An issuer's key may not read blocks. */
 async function fetchChainTime({ endpoints }: Network): Promise<number> {
-  const urls = endpoints.flatMap(({ http }) => http ?? []);
-  const answers = await Promise.all(urls.map((url) => fetchJsonOrProblem(`${url}/v1/grants`, FIRST_ANSWER_MS)));
+  const apis = endpoints.flatMap(({ api }) => api ?? []);
+  const answers = await Promise.all(apis.map((api) => api.fetchJsonOrProblem('/v1/grants', FIRST_ANSWER_MS)));
   const times = answers.flatMap((each) => schemas.grants.safeParse('json' in each && each.json).data?.time ?? []);
   return times.length === 0 ? 0 : Math.min(...times);
 }

@@ -534,8 +534,8 @@ async function buildRulesChange(
   rules: number,
   { status = [], leaveBehind: behind = [], ...where }: RulesOptions,
 ): Promise<Change> {
-  const urls = readNetwork(where).endpoints.flatMap(({ http }) => http ?? []);
-  const asked = await Promise.all(urls.map((url) => fetchStatus(url, STATUS_TIMEOUT_MS)));
+  const apis = readNetwork(where).endpoints.flatMap(({ api }) => api ?? []);
+  const asked = await Promise.all(apis.map((api) => fetchStatus(api, STATUS_TIMEOUT_MS)));
   const saved = status.map((file) =>
     readJsonFile(file, z.object({ rules: schemas.rules }), fileBytesMax, (problem) =>
       usageError(`${file}: ${problem}`, "Give a member's answer to GET /v1/status."),

@@ -130,7 +130,7 @@ async function surveyMembers(control: Control, network: Network): Promise<Survey
 }
 
 async function fetchStatuses({ endpoints }: Network, { chainId, epoch }: EpochDocument): Promise<NodeStatus[]> {
-  const statuses = await Promise.all(endpoints.flatMap(({ http }) => (http ? fetchStatus(http, FIRST_ANSWER_MS) : [])));
+  const statuses = await Promise.all(endpoints.flatMap(({ api }) => (api ? fetchStatus(api, FIRST_ANSWER_MS) : [])));
   return statuses.flatMap((status) =>
     status?.chain.chainId === toHex(chainId) && status.epoch === epoch ? status : [],
   );

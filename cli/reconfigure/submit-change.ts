@@ -35,7 +35,7 @@ import { openClient } from '../shared/clients.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { accessProblemTexts } from '../shared/http-problems.ts';
 import type { Network } from '../shared/network.ts';
-import { postTransaction } from '../shared/node-api.ts';
+import type { NodeApi } from '../shared/node-api.ts';
 import { printNotice } from '../shared/output.ts';
 import { fetchEpochs, lacksRecovery } from '../shared/replica-epochs.ts';
 import { describeLoneLimit } from './epoch-plan.ts';
@@ -58,8 +58,8 @@ export async function submitChange(control: Control, network: Network, timeoutMs
   const interrupt = () => interruption.reject(new CommandError({ code: 'interrupted', sentence: 'interrupted' }));
   for (const signal of SIGNALS) process.once(signal, interrupt);
 
-  const urls = new Set(network.endpoints.flatMap(({ http }) => http ?? []));
-  const apis = [...urls].map((url) => new HttpSubmission(url, control, network, closing.signal));
+  const byUrl = new Map(network.endpoints.flatMap(({ api }) => (api === null ? [] : [[api.url, api]])));
+  const apis = [...byUrl.values()].map((api) => new HttpSubmission(api, control, network, closing.signal));
   const members = new MemberSubmission(encodeControl(control), network, closing.signal);
 
   try {
@@ -205,10 +205,10 @@ class HttpSubmission {
   #error: unknown = null;
   #hasPosted = false;
 
-  constructor(url: string, control: Control, network: Network, signal: AbortSignal) {
+  constructor(api: NodeApi, control: Control, network: Network, signal: AbortSignal) {
     const postUntilDecided = async () => {
       while (this.#answer.kind !== 'decided') {
-        this.#answer = await postChange(url, control, network, signal, () => (this.#hasPosted = true));
+        this.#answer = await postChange(api, control, network, signal, () => (this.#hasPosted = true));
         await sleep(RETRY_MS, undefined, { signal });
       }
     };
@@ -231,13 +231,13 @@ class HttpSubmission {
 
 /** Posts the change once, unless the node's epochs already show its result. */
 async function postChange(
-  url: string,
+  api: NodeApi,
   control: Control,
   { genesis }: Network,
   signal: AbortSignal,
   onPost: () => void,
 ): Promise<HttpAnswer> {
-  const before = await fetchEpochs(url, genesis, FIRST_ANSWER_MS, signal);
+  const before = await fetchEpochs(api, genesis, FIRST_ANSWER_MS, signal);
   // [REC-49] The history that a recovery has ended must neither get the change, nor report it as decided.
   if (before !== null && lacksRecovery(before)) return { kind: 'open', message: missingRecoveryError(before).message };
   const began = before === null ? undefined : findEpochBegunBy(before, control);
@@ -245,17 +245,17 @@ async function postChange(
 
   const transaction = encodeControl(control);
   onPost();
-  const answer = await postTransaction(url, transaction, FIRST_ANSWER_MS, signal);
+  const answer = await api.postTransaction(transaction, FIRST_ANSWER_MS, signal);
   if (answer === null) return { kind: 'silent', message: '' };
   if (answer.code === null) return { kind: 'open', message: 'accepted, but not decided yet' };
   const denial = accessProblemTexts.get(answer.code);
-  if (denial !== undefined) return { kind: 'denied', message: `${url}: ${denial}` };
+  if (denial !== undefined) return { kind: 'denied', message: `${api.url}: ${denial}` };
 
   const message = `${answer.message} [${answer.code}]`;
   if (answer.code !== 'control-refused') return { kind: 'open', message };
 
   // A refusal counts only if the node was in one epoch both before and after the request.
-  const after = await fetchEpochs(url, genesis, FIRST_ANSWER_MS, signal);
+  const after = await fetchEpochs(api, genesis, FIRST_ANSWER_MS, signal);
   const isSameEpoch = after !== null && after.last.epoch === before?.last.epoch;
   if (!isSameEpoch || after.last.epoch < control.body.epoch) return { kind: 'open', message };
 

@@ -24,7 +24,6 @@ import { describeHttpProblem } from './http-problems.ts';
 import { readLastError } from './last-error.ts';
 import { localAddressOf } from './local-address.ts';
 import { type Endpoint, findEndpoints, findNetwork, hasOnlyHttpAddresses, type Network } from './network.ts';
-import { fetchJsonOrProblem } from './node-api.ts';
 
 export interface HealthCheck extends Pick<Network, 'localNode' | 'endpoints'> {
   readonly overview: NetworkOverview;
@@ -146,16 +145,16 @@ async function fetchOverviewOverHttp(
   chainId: string | null,
   timeoutMs: number,
 ): Promise<NetworkOverview | string> {
-  const withHttpApi = endpoints.filter(({ http }) => http !== null);
-  const requests = withHttpApi.map(async ({ name, http }) => {
-    const answer = await fetchJsonOrProblem(`${http}/v1/health-status`, timeoutMs + NODE_HEALTH_CHECK_MS);
+  const withHttpApi = endpoints.flatMap(({ name, api }) => (api === null ? [] : { name, api }));
+  const requests = withHttpApi.map(async ({ name, api }) => {
+    const answer = await api.fetchJsonOrProblem('/v1/health-status', timeoutMs + NODE_HEALTH_CHECK_MS);
     const overview = 'json' in answer ? networkOverviewSchema.safeParse(answer.json).data : undefined;
 
     let problem = 'problem' in answer ? answer.problem : 'not-synod';
     if (overview && chainId !== null && overview.chain.chainId !== chainId) problem = 'other-chain';
     else if (overview && name !== null && overview.source.name !== name) problem = 'other-replica';
     else if (overview) return overview;
-    return `${printable(http!)} gives no health status: ${describeHttpProblem(problem)} [${problem}]`;
+    return `${printable(api.url)} gives no health status: ${describeHttpProblem(problem)} [${problem}]`;
   });
   const answers = await Promise.all(requests);
 

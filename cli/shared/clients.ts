@@ -29,7 +29,7 @@ import { passphraseFileOption } from './options.ts';
 import { printNotice } from './output.ts';
 import { fetchEpochsFromAll, lacksRecovery, preferredEpochChain } from './replica-epochs.ts';
 
-type ReachableNetwork = Pick<Network, 'genesis' | 'epochs' | 'replicas'> & Partial<Pick<Network, 'endpoints'>>;
+type ReachableNetwork = Pick<Network, 'genesis' | 'epochs' | 'replicas' | 'endpoints'>;
 
 export interface ClientSetup {
   readonly network: ReachableNetwork;
@@ -75,7 +75,7 @@ export function resolveMemberUrl(
   return chooseDialAddress(epochs.last.epoch > 0 ? address : undefined, given);
 }
 
-const fetchEpochsOverHttp = ({ genesis, replicas, endpoints = replicas }: ReachableNetwork) =>
+const fetchEpochsOverHttp = ({ genesis, endpoints }: ReachableNetwork) =>
   fetchEpochsFromAll(endpoints, genesis, FIRST_ANSWER_MS);
 
 /**

@@ -87,15 +87,9 @@ export class LocalNode {
   }
 }
 
-/** By the origin of an HTTP API. */
-const localNodes = new Map<string, LocalNode>();
-
-/** Remembers the node behind this URL of a config, if the URL has an address of this machine. */
-export function registerIfLocal(base: string | null, node: LocalNode): void {
-  if (base === null || !URL.canParse(base)) return;
-  const { hostname, origin } = new URL(base);
-  if (isOwnAddress(hostname.replace(/^\[|\]$/g, ''))) localNodes.set(origin, node);
+/** True if the URL has the origin of this API of a config, and that origin is an address of this machine. */
+export function isAtLocalApi(url: string, api: string | null): boolean {
+  if (api === null || !URL.canParse(api) || !URL.canParse(url)) return false;
+  const { hostname, origin } = new URL(api);
+  return origin === new URL(url).origin && isOwnAddress(hostname.replace(/^\[|\]$/g, ''));
 }
-
-export const findLocalNode = (url: string): LocalNode | undefined =>
-  URL.canParse(url) ? localNodes.get(new URL(url).origin) : undefined;

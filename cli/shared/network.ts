@@ -38,17 +38,18 @@ import { dropRootToNodeUser } from './drop-root.ts';
 import { loadKnownEpochs } from './epochs-file.ts';
 import { CommandError, unwrapOrThrow, usageError } from './errors.ts';
 import { parseJsonText, readBoundedFile, readTextFile } from './input-files.ts';
-import { LocalNode, registerIfLocal } from './local-apis.ts';
+import { isAtLocalApi, LocalNode } from './local-apis.ts';
 import { CLIENT_KEY_FILE, CONFIG_FILE, GENESIS_FILE } from './network-files.ts';
-import { setTokenSources } from './node-api.ts';
+import { NodeApi } from './node-api.ts';
 import { formatUrlHost, type OptionsOf } from './options.ts';
 import { printNotice } from './output.ts';
-import { allowTokensOverHttp } from './token-files.ts';
+import { findTokenFileIn } from './token-files.ts';
 
 // ---- the command line -------------------------------------------------------------------------------------------
 
-export type NetworkSelection = Omit<OptionsOf<typeof networkCommand>, 'network'> & {
+export type NetworkSelection = Omit<OptionsOf<typeof networkCommand>, 'network' | 'allowHttp'> & {
   readonly network?: string | undefined;
+  readonly allowHttp?: true | undefined;
 };
 
 export interface AddressFlag {
@@ -75,15 +76,12 @@ export const offlineCommand = (name: string) =>
     ),
   );
 
-/** Permits tokens in plain text. The permission holds for all requests of the process. */
+/** Permits tokens in plain text. */
 export const sendsOverHttpOption = () =>
   new Option(
     '--allow-http',
     'send tokens over http:// also beyond loopback, where anybody on the path can read them (or set SYNOD_ALLOW_HTTP=1)',
-  ).argParser((): true => {
-    allowTokensOverHttp();
-    return true;
-  });
+  );
 
 /** Returns a new command that asks replicas. */
 const onlineCommand = (name: string) =>
@@ -155,11 +153,6 @@ export function locateNetworkFiles(where: NetworkSelection, wanted: 'network' | 
   const [directory, file] = isFile ? [dirname(path), path] : [path, join(path, CONFIG_FILE)];
   const config = isFile || existsSync(file) ? unwrapOrThrow(loadConfig(file)) : null;
 
-  const ownApis = config === null ? [] : [httpUrlOf(config), httpUrlOf(config, 'submit')];
-  setTokenSources(directory, (url) =>
-    config && ownApis.some((api) => url.startsWith(`${api}/`)) ? readOwnToken(config) : null,
-  );
-
   // In a copy of a node's directory, the config may name a path of another host.
   const beside = join(directory, GENESIS_FILE);
   const isBeside = config === null || (!isFile && !existsSync(config.genesis) && existsSync(beside));
@@ -170,14 +163,7 @@ export function locateNetworkFiles(where: NetworkSelection, wanted: 'network' | 
       'Give the right genesis file, or the config file, with --network.',
     );
 
-  const genesisFile = isBeside ? beside : config.genesis;
-  if (config !== null) registerLocalApis(config, genesisFile);
-  return { genesisFile, directory, config };
-}
-
-function registerLocalApis(config: NodeConfig, genesisFile: string, dialled?: string): void {
-  const node = new LocalNode(config, genesisFile, localUrl(config));
-  for (const role of roles) registerIfLocal(httpUrlOf(config, role, dialled), node);
+  return { genesisFile: isBeside ? beside : config.genesis, directory, config };
 }
 
 const haveDifferentContent = (one: string, other: string): boolean =>
@@ -290,7 +276,7 @@ export interface Endpoint {
   /** Null if only the address was given. The answer then supplies the name. */
   readonly name: string | null;
   /** Null if the config is missing or names no HTTP API. */
-  readonly http: string | null;
+  readonly api: NodeApi | null;
 }
 
 export interface Network extends LoadedGenesis {
@@ -333,7 +319,7 @@ export function readNetwork(where: NetworkSelection): Network {
   const given = replicasFromFlags(where, epochs);
   let configured: KnownReplica[] = [];
   if (config !== null) configured = replicasFromNodeConfig(config, epochs);
-  else if (directory !== null) configured = replicasFromDirectory(directory, genesis);
+  else if (directory !== null) configured = readNodeFolders(directory, genesis).map(({ replica }) => replica);
   if (configured.length + given.length === 0) configured = replicasFromEpoch(epochs, new Map());
 
   const clientKey = directory === null ? null : join(directory, CLIENT_KEY_FILE);
@@ -355,7 +341,14 @@ export function readNetwork(where: NetworkSelection): Network {
  * `genesis` is then null. Reads no epoch proofs, so that a diagnosis works if they are damaged.
  */
 export function findEndpoints(where: NetworkSelection): { genesis: Genesis | null; endpoints: readonly Endpoint[] } {
-  if (hasOnlyHttpAddresses(where)) return { genesis: null, endpoints: endpointsFromFlags(where) };
+  if (hasOnlyHttpAddresses(where)) {
+    const endpoints = httpFlagsOf(where).map(({ name, url }) => ({
+      name,
+      api: new NodeApi(url, { allowHttp: where.allowHttp }),
+    }));
+    return { genesis: null, endpoints };
+  }
+
   const { genesis } = findGenesis(where);
   const endpoints = listHttpEndpoints(where, locateNetworkFiles(where), genesis);
   if (endpoints.length > 0) return { genesis, endpoints };
@@ -365,23 +358,58 @@ export function findEndpoints(where: NetworkSelection): { genesis: Genesis | nul
 /** True if the command line gives HTTP addresses and no network. */
 export function hasOnlyHttpAddresses(where: NetworkSelection): boolean {
   const { path, source } = selectNetworkPath(where);
-  return endpointsFromFlags(where).length > 0 && source !== null && isDirectoryWithoutNetwork(path);
+  return httpFlagsOf(where).length > 0 && source !== null && isDirectoryWithoutNetwork(path);
 }
 
 /** Returns the known HTTP APIs. One node's directory names only that node's own API. */
-function listHttpEndpoints(where: NetworkSelection, { config, directory }: Location, genesis: Genesis): Endpoint[] {
-  const given = endpointsFromFlags(where);
-  const all = config === null && directory !== null ? replicasFromDirectory(directory, genesis) : [];
-  const configured = config === null ? all : [{ name: config.member, http: httpUrlOf(config) }];
+function listHttpEndpoints(where: NetworkSelection, location: Location, genesis: Genesis): Endpoint[] {
+  const { config, directory } = location;
+  const folders = config === null && directory !== null ? readNodeFolders(directory, genesis) : [];
+  const configured =
+    config === null ? folders.map(({ replica }) => replica) : [{ name: config.member, http: httpUrlOf(config) }];
+
+  const given = httpFlagsOf(where).map(({ name, url }) => ({ name, http: url }));
   const notOverridden = configured.filter(({ name }) => !given.some((other) => other.name === name));
-  return [
-    ...notOverridden,
-    ...given.filter(({ name, http }) => name !== null || !notOverridden.some((other) => other.http === http)),
-  ];
+  const added = given.filter(({ name, http }) => name !== null || !notOverridden.some((other) => other.http === http));
+  return [...notOverridden, ...added].map(({ name, http }) => ({
+    name,
+    api: http === null ? null : createNodeApi(http, location, where, folders),
+  }));
 }
 
-const endpointsFromFlags = ({ replica = [] }: NetworkSelection): Endpoint[] =>
-  replica.flatMap(({ name, url }) => (isHttp(url) ? [{ name, http: url }] : []));
+const httpFlagsOf = ({ replica = [] }: NetworkSelection): AddressFlag[] => replica.filter(({ url }) => isHttp(url));
+
+/** Returns the API that serves this role of the config's node, or null if the config names none. */
+export function ownApiOf(config: NodeConfig, where: NetworkSelection, role?: AccessRole): NodeApi | null {
+  const url = httpUrlOf(config, role);
+  const location = { config, directory: dirname(config.file), genesisFile: config.genesis };
+  return url === null ? null : createNodeApi(url, location, where);
+}
+
+/**
+ * Returns the API at this URL, with the tokens of the location. The URL alone chooses the tokens and the local node.
+ * So an address from `--replica` has the same protection as that address in a config (AUTH-18).
+ */
+function createNodeApi(
+  url: string,
+  { config, directory, genesisFile }: Location,
+  { allowHttp }: NetworkSelection,
+  folders: readonly NodeFolder[] = [],
+): NodeApi {
+  const namesUrl = (each: NodeConfig | undefined, dialled?: string) =>
+    each !== undefined && roles.some((role) => isAtLocalApi(url, httpUrlOf(each, role, dialled)));
+  const local =
+    config && namesUrl(config) ? config : folders.findLast((each) => namesUrl(each.config, each.replica.url))?.config;
+
+  const ownApis = config === null ? [] : [httpUrlOf(config), httpUrlOf(config, 'submit')];
+  const isOwnApi = config !== null && ownApis.some((api) => `${url}/`.startsWith(`${api}/`));
+  return new NodeApi(url, {
+    tokenFile: directory === null ? undefined : findTokenFileIn(directory),
+    readOwnToken: () => (isOwnApi ? readOwnToken(config) : null),
+    localNode: local && new LocalNode(local, genesisFile, localUrl(local)),
+    allowHttp,
+  });
+}
 
 function replicasFromFlags({ replica = [] }: NetworkSelection, epochs: EpochChain): KnownReplica[] {
   const { epoch, members } = epochs.last;
@@ -416,25 +444,30 @@ export const localUrl = ({ listen: { host, port } }: NodeConfig): string =>
 
 const isWildcardHost = (host: string): boolean => host === '0.0.0.0' || host === '::';
 
+/** A replica in the directory of `synod init`. `config` is absent if only another node's config names the replica. */
+interface NodeFolder {
+  readonly replica: KnownReplica;
+  readonly config: NodeConfig | undefined;
+}
+
 /**
  * Reads addresses from the configs. Prefers the address that peers dial, since a replica may listen on every interface.
  */
-function replicasFromDirectory(directory: string, genesis: Genesis): KnownReplica[] {
+function readNodeFolders(directory: string, genesis: Genesis): NodeFolder[] {
   const configs = readdirSync(directory, { withFileTypes: true })
     .filter((entry) => entry.isDirectory() && existsSync(join(directory, entry.name, CONFIG_FILE)))
     .map((entry): NodeConfig => unwrapOrThrow(loadConfig(join(directory, entry.name, CONFIG_FILE))));
 
   // Members that joined later may also have a config here.
   const names = new Set([...genesis.initial.members.map(({ name }) => name), ...configs.map(({ member }) => member)]);
-  return [...names].flatMap((name): KnownReplica[] => {
+  return [...names].flatMap((name): NodeFolder[] => {
     const own = configs.find((config) => config.member === name);
     const dialled = configs.map((config) => config.peers.get(name)).find((url) => url !== undefined);
     if (own === undefined && dialled === undefined) return [];
 
     const url = dialled ?? `ws://${formatUrlHost(own?.listen.host ?? '')}:${own?.listen.port}`;
     const http = own === undefined ? null : httpUrlOf(own, 'read', url);
-    if (own !== undefined) registerLocalApis(own, join(directory, GENESIS_FILE), url);
-    return [{ name, url, http, isGiven: false }];
+    return [{ replica: { name, url, http, isGiven: false }, config: own }];
   });
 }
 

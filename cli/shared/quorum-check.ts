@@ -100,7 +100,7 @@ async function surveyPeerVoting(files: NodeFiles): Promise<PeerVotingSurvey> {
   const { config, genesis } = files;
   const epochs = loadNodeEpochs(files);
   const replicas = [...config.peers].map(([name, url]) => ({ name, url, http: null, isGiven: false }));
-  const network = { genesis, epochs, replicas };
+  const network = { genesis, epochs, replicas, endpoints: [] };
 
   const deadline = performance.now() + FIRST_ANSWER_MS;
   let client: Client | null = null;

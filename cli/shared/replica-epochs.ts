@@ -11,21 +11,20 @@ import { native } from '../../crypto/native.ts';
 import { unknownRulesError } from '../../daemon/node/history-error.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
-import { deadlineOf, fetchWithoutToken } from './node-api.ts';
+import { deadlineOf, type NodeApi } from './node-api.ts';
 import { printNotice } from './output.ts';
-import { findTokenInFile } from './token-files.ts';
 
 /**
  * Returns the epochs that a replica can prove. Null if the answer is missing or invalid.
  * @throws HistoryError rules-unknown
  */
 export async function fetchEpochs(
-  base: string,
+  api: NodeApi,
   genesis: Genesis,
   timeoutMs: number,
   signal?: AbortSignal,
 ): Promise<EpochChain | null> {
-  const [epochs = null] = await fetchEpochsFromAll([{ http: base }], genesis, timeoutMs, signal);
+  const [epochs = null] = await fetchEpochsFromAll([{ api }], genesis, timeoutMs, signal);
   return epochs;
 }
 
@@ -43,38 +42,38 @@ function verifyEpochsFile(file: Uint8Array, genesis: Genesis, proved: EpochChain
  * The retries end when `signal` aborts.
  */
 export async function fetchEpochsFromAll(
-  endpoints: readonly { readonly http: string | null }[],
+  endpoints: readonly { readonly api: NodeApi | null }[],
   genesis: Genesis,
   timeoutMs = FIRST_ANSWER_MS,
   signal?: AbortSignal,
 ): Promise<(EpochChain | null)[]> {
   // A long file is verified while it arrives, and a retry must not repeat that work.
-  const provedBy = new Map<string, EpochChain>();
-  const fetchFromReplica = async (base: string, deadlineMs: number) => {
-    const proved = provedBy.get(base) ?? new EpochChain({ genesis, crypto: native });
-    provedBy.set(base, proved);
+  const provedBy = new Map<NodeApi, EpochChain>();
+  const fetchFromReplica = async (api: NodeApi, deadlineMs: number) => {
+    const proved = provedBy.get(api) ?? new EpochChain({ genesis, crypto: native });
+    provedBy.set(api, proved);
 
-    const url = `${base}/v1/epochs`;
+    const path = '/v1/epochs';
     const limit = epochsFileLimit(proved);
-    if (deadlineMs > timeoutMs) printNotice(`${url}: ${LATE_MESSAGE} (${deadlineMs} ms)`);
+    if (deadlineMs > timeoutMs) printNotice(`${api.url}${path}: ${LATE_MESSAGE} (${deadlineMs} ms)`);
     // The route is public, so it gets no token. A bad file of tokens still ends the command before its work begins.
-    findTokenInFile(url);
-    const answer = await fetchWithoutToken(url, { signal: deadlineOf(deadlineMs, signal) }, limit).catch(
-      (error: unknown) => (error instanceof UnfinishedAnswer && !signal?.aborted ? ('late' as const) : null),
-    );
+    api.findTokenInFile(path);
+    const answer = await api
+      .fetchWithoutToken(path, { signal: deadlineOf(deadlineMs, signal) }, limit)
+      .catch((error: unknown) => (error instanceof UnfinishedAnswer && !signal?.aborted ? ('late' as const) : null));
     if (answer === null || answer === 'late') return answer;
     return answer.status < 400 && answer.body !== null ? verifyEpochsFile(answer.body, genesis, proved) : null;
   };
 
-  const bases = endpoints.flatMap(({ http }) => http ?? []);
+  const apis = endpoints.flatMap(({ api }) => api ?? []);
   const answers = await queryAllWithRetry(
-    bases,
+    apis,
     new AdaptiveDeadline(timeoutMs, ANSWER_MS_MAX),
     fetchFromReplica,
     (answer) => answer === 'late',
   );
-  return endpoints.map(({ http }) => {
-    const answer = http === null ? null : answers[bases.indexOf(http)];
+  return endpoints.map(({ api }) => {
+    const answer = api === null ? null : answers[apis.indexOf(api)];
     return answer instanceof EpochChain ? answer : null;
   });
 }
@@ -106,7 +105,7 @@ export function longestEpochChain(known: EpochChain, fetched: readonly (EpochCha
  * [REC-49] Returns the endpoints without those that lack an accepted recovery, for answers that carry no proof.
  * @throws ClientError recovery-missing if no replica that answers shows them all
  */
-export async function dropUnrecoveredEndpoints<Endpoint extends { readonly http: string | null }>(
+export async function dropUnrecoveredEndpoints<Endpoint extends { readonly api: NodeApi | null }>(
   endpoints: readonly Endpoint[],
   genesis: Genesis | null,
 ): Promise<readonly Endpoint[]> {

@@ -4,7 +4,7 @@ import { z } from 'zod';
 import { EVIDENCE_FILE_BYTES_MAX, proofRecordsBytes } from '../../client/proofs/evidence-file.ts';
 import { grants, named, status } from '../../daemon/http/schemas.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
-import { fetchJson, RAW_BYTES_MAX } from './node-api.ts';
+import { type NodeApi, RAW_BYTES_MAX } from './node-api.ts';
 
 const { node, chain, peers } = status.shape;
 
@@ -24,16 +24,16 @@ const statusSchema = status.omit({ inFlight: true, timeoutMs: true, margin: true
 export type NodeStatus = z.output<typeof statusSchema>;
 
 /** Returns null if the answer is missing, late or malformed. */
-export async function fetchStatus(base: string, timeoutMs: number): Promise<NodeStatus | null> {
-  const parsed = statusSchema.safeParse(await fetchJson(`${base}/v1/status`, timeoutMs));
+export async function fetchStatus(api: NodeApi, timeoutMs: number): Promise<NodeStatus | null> {
+  const parsed = statusSchema.safeParse(await api.fetchJson('/v1/status', timeoutMs));
   return parsed.success ? parsed.data : null;
 }
 
 export type GrantLists = z.output<typeof grants>;
 
 /** Returns the grants of the replica that claims the greatest height, without a proof. Undefined if none answers. */
-export async function fetchGrants(endpoints: readonly { readonly http: string | null }[], timeoutMs: number) {
-  const answers = await Promise.all(endpoints.map(({ http }) => http && fetchJson(`${http}/v1/grants`, timeoutMs)));
+export async function fetchGrants(endpoints: readonly { readonly api: NodeApi | null }[], timeoutMs: number) {
+  const answers = await Promise.all(endpoints.map(({ api }) => api?.fetchJson('/v1/grants', timeoutMs)));
   return answers.flatMap((answer) => grants.safeParse(answer).data ?? []).sort((a, b) => b.height - a.height)[0];
 }
 
@@ -43,8 +43,8 @@ const evidenceSchema = z.object({
 });
 
 /** Returns the ids of the replica's evidence files. Null if the answer is missing, late or malformed. */
-export async function fetchEvidenceIds(base: string, timeoutMs: number): Promise<readonly string[] | null> {
-  const parsed = evidenceSchema.safeParse(await fetchJson(`${base}/v1/evidence`, timeoutMs));
+export async function fetchEvidenceIds(api: NodeApi, timeoutMs: number): Promise<readonly string[] | null> {
+  const parsed = evidenceSchema.safeParse(await api.fetchJson('/v1/evidence', timeoutMs));
   return parsed.success ? [...parsed.data.evidence, ...parsed.data.newViews].map(({ id }) => id) : null;
 }
 

@@ -10,7 +10,7 @@ import { TOKEN } from '../../daemon/access/tokens.ts';
 import { classifySecretMode, formatMode } from '../../keys/secret-mode.ts';
 import { CommandError, usageError } from './errors.ts';
 import { readTextFile } from './input-files.ts';
-import { findLocalNode } from './local-apis.ts';
+import type { LocalNode } from './local-apis.ts';
 import { commandLine } from './output.ts';
 import { PRIVATE } from './output-files.ts';
 
@@ -18,8 +18,6 @@ export const TOKEN_FILE_BYTES_MAX = 1 << 20;
 
 /** By path. A pipe can be read only once. */
 const pipedTexts = new Map<string, string>();
-let defaultTokenFile: string | undefined;
-let hasAllowHttpFlag = false;
 
 /** [KEY-3] Returns the text of a file of tokens. @throws CommandError token-file-mode */
 function readTokenFile(path: string): string {
@@ -42,28 +40,25 @@ function readTokenFile(path: string): string {
   });
 }
 
-/** Makes the file `tokens` in this directory the default for SYNOD_TOKEN_FILE. */
-export function useTokensOfDirectory(directory: string): void {
+/** Returns the path of the file `tokens` in this directory, if this user may read it. */
+export function findTokenFileIn(directory: string): string | undefined {
   const file = join(directory, 'tokens');
   try {
     accessSync(file, constants.R_OK);
-    defaultTokenFile = statSync(file).isFile() ? file : undefined;
+    return statSync(file).isFile() ? file : undefined;
   } catch {
-    defaultTokenFile = undefined; // none, or that of another user
+    return undefined; // none, or that of another user
   }
 }
 
 /** Returns the token of the last line `URL TOKEN` that covers this route of an HTTP API. */
-export function findTokenInFile(
-  url: string,
-  file = process.env.SYNOD_TOKEN_FILE || defaultTokenFile,
-): string | undefined {
+export function findTokenInFile(file: string | undefined, url: string, localNode?: LocalNode): string | undefined {
   // A probe needs no token, and so must not fail for a bad file.
   if (!file || !url.includes('/v1/')) return undefined;
 
   // A line for a node of this machine has the name in its certificate, but commands call the config's address.
   const { href, origin, pathname } = new URL(url);
-  const certified = findLocalNode(url)?.findCertifiedUrl(origin);
+  const certified = localNode?.findCertifiedUrl(origin);
   const routes = certified ? [href, new URL(pathname, certified).href] : [href];
 
   let found: string | undefined;
@@ -88,27 +83,25 @@ export function listTokensInText(text: string): string[] {
 }
 
 /** Returns the only token of a file, whatever stands around it. Of several tokens, returns the one for this route. */
-export function readSingleToken(file: string, url: string): string {
+export function readSingleToken(file: string, url: string, localNode?: LocalNode): string {
   const tokens = listTokensInText(readTokenFile(file));
   if (tokens.length === 0) throw usageError(`${file} holds no token`, 'Save the output of `synod node token create`.');
 
-  const token = tokens.length === 1 ? tokens[0] : findTokenInFile(url, file);
+  const token = tokens.length === 1 ? tokens[0] : findTokenInFile(file, url, localNode);
   if (token !== undefined) return token;
   throw usageError(`${file} holds several tokens, and none for ${new URL(url).origin}`, 'Give a file with one token.');
 }
 
-/** Records the flag `--allow-http` of this process's command. */
-export function allowTokensOverHttp(): void {
-  hasAllowHttpFlag = true;
-}
+/** The flag `--allow-http`. */
+type HttpPermission = { readonly allowHttp?: boolean | undefined };
 
 /** [AUTH-17] True if a token for this URL is encrypted, stays on loopback, or has the user's permission. */
-export const mayCarryToken = (url: string): boolean =>
-  !isPlainBeyondLoopback(url) || hasAllowHttpFlag || process.env.SYNOD_ALLOW_HTTP === '1';
+export const mayCarryToken = (url: string, { allowHttp }: HttpPermission): boolean =>
+  !isPlainBeyondLoopback(url) || allowHttp || process.env.SYNOD_ALLOW_HTTP === '1';
 
 /** @throws CommandError token-needs-tls unless `mayCarryToken` */
-export function requireTokenProtection(url: string): void {
-  if (mayCarryToken(url)) return;
+export function requireTokenProtection(url: string, permission: HttpPermission): void {
+  if (mayCarryToken(url, permission)) return;
   throw new CommandError({
     code: 'token-needs-tls',
     sentence: `${new URL(url).origin}: the token was not sent, because anybody on the path could read it`,

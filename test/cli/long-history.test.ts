@@ -10,6 +10,7 @@ import { Readable } from 'node:stream';
 import t, { type Test } from 'tap';
 import { readControlFile, updateControlFile } from '../../cli/shared/control-file.ts';
 import { loadEpochs } from '../../cli/shared/epochs-file.ts';
+import { NodeApi } from '../../cli/shared/node-api.ts';
 import { fetchEpochs } from '../../cli/shared/replica-epochs.ts';
 import { verifyProof } from '../../client/index.ts';
 import { CHAIN_TAG, encodeChainBlockRecord, encodeProofRecord } from '../../client/proofs/chain-records.ts';
@@ -78,7 +79,7 @@ if (runsIn('wide')) {
         'epochs-file-malformed',
       );
       t.ok(sent < 19 * MIB, `${sent} bytes`);
-      t.equal(await fetchEpochs(await serve(t, endless), world.genesis, 600_000), null);
+      t.equal(await fetchEpochs(new NodeApi(await serve(t, endless)), world.genesis, 600_000), null);
     }
   });
 
@@ -123,7 +124,11 @@ if (runsIn('release'))
 
     t.equal(loadEpochs(world.genesis, join(cwd, 'epochs')).last.epoch, 4_300);
     const url = await startObserver(t, cwd);
-    t.equal((await fetchEpochs(url, world.genesis, 600_000))?.last.epoch, 4_300, 'HTTP-5: a node serves them');
+    t.equal(
+      (await fetchEpochs(new NodeApi(url), world.genesis, 600_000))?.last.epoch,
+      4_300,
+      'HTTP-5: a node serves them',
+    );
 
     // The annex of a recovery holds the largest state beside the proofs.
     const annex = { links: proofs.map(toHex), state: '00'.repeat(80 * MIB) };

@@ -7,7 +7,6 @@ import type { CommandUnknownOpts } from 'commander';
 import t from 'tap';
 import { buildProgram } from '../../cli/program.ts';
 import { findEndpoints, findGenesis, loadNodeConfigAsOwner, readNetwork } from '../../cli/shared/network.ts';
-import { findTokenInFile } from '../../cli/shared/token-files.ts';
 import { PartyNet } from '../support/hosts/party-net.ts';
 import { synod } from '../support/program.ts';
 import { testdir } from '../support/testdir.ts';
@@ -231,11 +230,15 @@ t.test(
 t.test('--replica adds an address or replaces that of its name', async (t) => {
   const url = 'http://127.0.0.1:1';
   const asked = (where: Parameters<typeof findEndpoints>[0]) =>
-    findEndpoints(where).endpoints.map(({ name, http }) => (http === url ? `${name} given` : name));
+    findEndpoints(where).endpoints.map(({ name, api }) => (api?.url === url ? `${name} given` : name));
   t.strictSame(asked({ network: node, replica: [{ name: null, url }] }), ['node-1', 'null given']);
   t.strictSame(asked({ network: node, replica: [{ name: 'node-1', url }] }), ['node-1 given']);
-  const own = { name: null, url: findEndpoints({ network: node }).endpoints[0]!.http! };
+  const own = { name: null, url: findEndpoints({ network: node }).endpoints[0]!.api!.url };
   t.strictSame(asked({ network: node, replica: [own] }), ['node-1'], 'a known address keeps its name');
+  const localNodeAt = (network: string, url: string) =>
+    findEndpoints({ network, replica: [{ name: 'x', url }] }).endpoints.at(-1)!.api!.localNode;
+  t.ok(localNodeAt(node, own.url) && localNodeAt(net, own.url), 'AUTH-18: a given address must prove its node too');
+  t.notOk(localNodeAt(node, url), 'AUTH-18: only the port of a config is exempt from the check of certificates');
   t.strictSame(asked({ replica: [{ name: null, url }] }), ['null given'], 'no network is needed');
   const gateway = (name: string) => readNetwork({ network: node, replica: [{ name, url: 'ws://127.0.0.1:1' }] });
   t.match(gateway('node-2').replicas, { length: 4, 0: { name: 'node-2', url: 'ws://127.0.0.1:1' } });
@@ -245,16 +248,17 @@ t.test('--replica adds an address or replaces that of its name', async (t) => {
 
 t.test('the file `tokens` in the directory supplies tokens, unless SYNOD_TOKEN_FILE names another', async (t) => {
   const { stdout } = await synod(['node', 'token', 'create', 'ops', node, '--role', 'read']);
-  const [url, token] = stdout.trim().split(' ');
+  const [url = '', token] = stdout.trim().split(' ');
   writeFileSync(join(node, 'tokens'), stdout, { mode: 0o600 });
-  loadNodeConfigAsOwner(node);
-  t.strictSame(findTokenInFile(`${url}/v1/why`), token);
+  const apiIn = (network: string) =>
+    findEndpoints({ network, replica: [{ name: 'given', url }] }).endpoints.at(-1)!.api!;
+  const api = apiIn(node);
+  t.strictSame(api.findTokenInFile('/v1/why'), token);
   process.env.SYNOD_TOKEN_FILE = '/dev/null';
-  t.strictSame(findTokenInFile(`${url}/v1/why`), undefined);
+  t.strictSame(api.findTokenInFile('/v1/why'), undefined);
   delete process.env.SYNOD_TOKEN_FILE;
   writeFileSync(join(node, 'tokens'), 'malformed');
-  t.throws(() => findTokenInFile(`${url}/v1/why`), /line 1/);
-  t.strictSame(findTokenInFile(`${url}/healthz`), undefined, 'a probe does not read the file');
-  loadNodeConfigAsOwner(at('net/node-2'));
-  t.strictSame(findTokenInFile(`${url}/v1/why`), undefined);
+  t.throws(() => api.findTokenInFile('/v1/why'), /line 1/);
+  t.strictSame(api.findTokenInFile('/healthz'), undefined, 'a probe does not read the file');
+  t.strictSame(apiIn(at('net/node-2')).findTokenInFile('/v1/why'), undefined);
 });

@@ -9,7 +9,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { mock } from 'node:test';
 import t from 'tap';
-import { fetchJsonOrProblem } from '../../cli/shared/node-api.ts';
+import { NodeApi } from '../../cli/shared/node-api.ts';
 import { DnsCache } from '../../client/net/lookup.ts';
 import { knownAddresses } from '../../daemon/node/epoch-scout.ts';
 import { modulePath } from '../../daemon/process/project-files.ts';
@@ -94,12 +94,12 @@ t.test('a request follows no redirect, and closes its connection when its time i
   await once(server, 'listening');
   t.teardown(() => server.close());
   const base = `http://localhost:${(server.address() as AddressInfo).port}`;
-  t.same(await fetchJsonOrProblem(`${base}/moved`, 60_000), { problem: 'failed' });
+  t.same(await new NodeApi(base).fetchJsonOrProblem('/moved', 60_000), { problem: 'failed' });
   let isAsked = false;
   server.on('request', () => {
     isAsked = true;
   });
-  while (!isAsked) t.same(await fetchJsonOrProblem(base, 200), { problem: 'timeout' });
+  while (!isAsked) t.same(await new NodeApi(base).fetchJsonOrProblem('/', 200), { problem: 'timeout' });
   await closed.promise;
 });
 

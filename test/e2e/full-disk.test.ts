@@ -7,7 +7,6 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap, { type Test } from 'tap';
 import { CONFIG_FILE } from '../../cli/shared/network-files.ts';
-import { fetchJsonOrProblem } from '../../cli/shared/node-api.ts';
 import { loadNodeFiles } from '../../cli/shared/node-files.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
@@ -106,10 +105,10 @@ async function checkSilence(t: Test, stage: ChaosStage): Promise<void> {
   const { marked, stored, head } = await durableAt(join(stage.directory, full, CONFIG_FILE));
   let heard = 0;
   for (const name of others) {
-    const { http } = stage.network.replicas.find((replica) => replica.name === name)!;
+    const { api } = stage.network.endpoints.find((each) => each.name === name)!;
     const { height } = await eventually(`${name} answers`, () => stage.status(name));
     for (let at = Math.max(1, height - 4); at <= height + heightsAsked; at++) {
-      const answer = await fetchJsonOrProblem(`${http}/v1/explain/${at}`, 60_000);
+      const answer = await api!.fetchJsonOrProblem(`/v1/explain/${at}`, 60_000);
       if ('problem' in answer) throw new Error(answer.problem);
       const { candidates } = answer.json as { candidates: { hash: string; prepares: unknown; commits: unknown }[] };
       for (const { hash, prepares, commits } of candidates)

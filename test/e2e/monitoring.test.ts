@@ -9,7 +9,7 @@ import t from 'tap';
 import { checkBackup } from '../../cli/node/doctor/backup.ts';
 import { checkDiskSpace, checkOpenFiles } from '../../cli/node/doctor/host.ts';
 import { unwrapOrThrow } from '../../cli/shared/errors.ts';
-import { postTransaction } from '../../cli/shared/node-api.ts';
+import { NodeApi } from '../../cli/shared/node-api.ts';
 import { findFreePortRange } from '../../cli/shared/ports.ts';
 import { TokenStore } from '../../daemon/access/tokens.ts';
 import { loadConfig } from '../../daemon/config.ts';
@@ -170,7 +170,7 @@ t.test('a backup is started beside its original, and then the quorum is lost', a
   t.match(healthStatus, /two processes use the key of node-4, at 127.0.0.1/);
   await net.kill(['copy']);
   await net.kill(['node-4']);
-  await postTransaction(net.api('node-1'), Uint8Array.of(1), 30_000);
+  await new NodeApi(net.api('node-1')).postTransaction(Uint8Array.of(1), 30_000);
   const stopped = /synod_service\{code="stopped"\} 1/;
   states.stopped = await scraped(stopped, stopped);
   t.match(await doctor(), { running: false, ports: /^ok: free/, peers: /^warn: 2 of 3.*node-3/ });

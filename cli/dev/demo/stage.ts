@@ -67,7 +67,7 @@ export class Stage {
     this.network = network;
     this.#keep = options.keep;
     this.#own = own;
-    this.watch = new ReplicaMonitor(network.replicas, options.onEvent);
+    this.watch = new ReplicaMonitor(network, options.onEvent);
 
     const members = network.replicas.map(({ name }) => ({
       name,

@@ -7,7 +7,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { LogEntry } from '../../shared/cluster.ts';
-import type { KnownReplica } from '../../shared/network.ts';
+import type { KnownReplica, Network } from '../../shared/network.ts';
 import { fetchStatus, type NodeStatus } from '../../shared/replica-http.ts';
 
 const pollMs = 50;
@@ -25,6 +25,7 @@ export interface LoggedEvent {
 export class ReplicaMonitor {
   readonly events: LoggedEvent[] = [];
   readonly #replicas: readonly KnownReplica[];
+  readonly #endpoints: Network['endpoints'];
   readonly #onEvent: (event: LoggedEvent) => void;
   /** Null if the replica does not answer. */
   readonly #statuses = new Map<string, NodeStatus | null>();
@@ -32,8 +33,9 @@ export class ReplicaMonitor {
   /** Each replica has its own polling loop, so that one that hangs does not hide the others. */
   #loops: Promise<unknown> = Promise.resolve();
 
-  constructor(replicas: readonly KnownReplica[], onEvent: (event: LoggedEvent) => void) {
+  constructor({ replicas, endpoints }: Network, onEvent: (event: LoggedEvent) => void) {
     this.#replicas = replicas;
+    this.#endpoints = endpoints;
     this.#onEvent = onEvent;
   }
 
@@ -76,9 +78,10 @@ export class ReplicaMonitor {
     return first === undefined ? null : { view: first.view, primary: first.primary.name };
   }
 
-  async #pollStatus({ name, http }: KnownReplica): Promise<void> {
+  async #pollStatus({ name }: KnownReplica): Promise<void> {
+    const api = this.#endpoints.find((each) => each.name === name)?.api ?? null;
     while (!this.#stopped) {
-      this.#statuses.set(name, http === null ? null : await fetchStatus(http, answerMsMax));
+      this.#statuses.set(name, api && (await fetchStatus(api, answerMsMax)));
       await sleep(pollMs);
     }
   }

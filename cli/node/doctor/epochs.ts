@@ -20,8 +20,7 @@ import { epochOfLog } from '../../../protocol/engine/begin-epoch.ts';
 import type { EpochChain, EpochDocument } from '../../../protocol/verify/verify.ts';
 import { dropRootToNodeUser } from '../../shared/drop-root.ts';
 import { loadEpochs, ownEpochsFile } from '../../shared/epochs-file.ts';
-import { httpUrlOf } from '../../shared/network.ts';
-import { fetchJson } from '../../shared/node-api.ts';
+import type { NodeApi } from '../../shared/node-api.ts';
 import { withNodeLog } from '../../shared/node-files.ts';
 import { fetchEpochs, preferredEpochChain } from '../../shared/replica-epochs.ts';
 import { fetchStatus, type NodeStatus } from '../../shared/replica-http.ts';
@@ -40,32 +39,32 @@ export function findForgedProof({ epochsFile }: NodeConfig, genesis: Genesis): P
 export async function checkEpoch(
   config: NodeConfig,
   genesis: Genesis,
+  api: NodeApi | null,
   { isRunning, timeoutMs }: { readonly isRunning: boolean; readonly timeoutMs: number },
 ): Promise<DoctorFinding> {
-  if (isRunning) return checkRunningEpoch(config, genesis, timeoutMs);
+  if (isRunning) return checkRunningEpoch(config, genesis, api, timeoutMs);
   if (!existsSync(config.logDir)) return okFinding('the node has no log yet');
 
   dropRootToNodeUser(config);
   return withFolderLock(config, () => checkStoredEpoch(config, genesis)).catch((error) =>
-    isLockedByOther(error) ? checkRunningEpoch(config, genesis, timeoutMs) : Promise.reject(error),
+    isLockedByOther(error) ? checkRunningEpoch(config, genesis, api, timeoutMs) : Promise.reject(error),
   );
 }
 
 /** [EPO-38] Compares a running node's epoch with its own proofs. Needs the node's HTTP API. */
-async function checkRunningEpoch(config: NodeConfig, genesis: Genesis, timeoutMs: number) {
-  const http = httpUrlOf(config);
-  const status = http === null ? null : await fetchStatus(http, timeoutMs);
-  if (http === null || status === null)
+async function checkRunningEpoch(config: NodeConfig, genesis: Genesis, api: NodeApi | null, timeoutMs: number) {
+  const status = api && (await fetchStatus(api, timeoutMs));
+  if (api === null || status === null)
     return warningFinding('the node does not tell its epoch over HTTP', STOP_AND_ASK_AGAIN);
 
   // The node serves a new proof before it has written that proof to the file.
-  const served = await fetchEpochs(http, genesis, timeoutMs);
+  const served = await fetchEpochs(api, genesis, timeoutMs);
   const proved = preferredEpochChain(loadEpochs(genesis, ownEpochsFile(config)), [served]);
   const document = proved.at(asEpoch(status.epoch));
   if (document === undefined) return epochUnprovedFinding(status.epoch, proved, STOP_AND_ASK_AGAIN);
 
   // The node may have got these proofs from others, for another epoch of the same number.
-  const isSame = await checkHeadInEpoch(document, status, http, timeoutMs);
+  const isSame = await checkHeadInEpoch(document, status, api, timeoutMs);
   if (isSame === null) return warningFinding('the node does not show its last block', STOP_AND_ASK_AGAIN);
   return isSame
     ? epochProvedFinding(status.epoch)
@@ -76,13 +75,13 @@ async function checkRunningEpoch(config: NodeConfig, genesis: Genesis, timeoutMs
 async function checkHeadInEpoch(
   { epoch, start, hash }: EpochDocument,
   head: NodeStatus,
-  http: string,
+  api: NodeApi,
   timeoutMs: number,
 ) {
   if (epoch === 0) return true;
   if (head.height <= start.height) return head.hash === toHex(start.hash);
 
-  const block = headerSchema.safeParse(await fetchJson(`${http}/v1/blocks/${head.height}`, timeoutMs));
+  const block = headerSchema.safeParse(await api.fetchJson(`/v1/blocks/${head.height}`, timeoutMs));
   return block.success ? block.data.header.memberSetHash === toHex(hash) : null;
 }
 

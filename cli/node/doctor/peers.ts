@@ -16,7 +16,7 @@ import { type Build, commonWireVersion } from '../../../protocol/base/versions.t
 import type { EpochDocument } from '../../../protocol/verify/verify.ts';
 import { checkNetworkHealth } from '../../shared/check-health.ts';
 import { loadReaderKey } from '../../shared/clients.ts';
-import { httpUrlOf, readNetwork } from '../../shared/network.ts';
+import { readNetwork } from '../../shared/network.ts';
 import { fetchStatus } from '../../shared/replica-http.ts';
 import { type DoctorFinding, failureFinding, okFinding, warningFinding } from './finding.ts';
 
@@ -29,8 +29,12 @@ export interface PeerAnswer {
   readonly aheadMs: number | null;
 }
 
-export async function surveyMembers(config: NodeConfig, key: string | undefined, timeoutMs: number) {
-  const network = readNetwork({ network: config.file });
+export async function surveyMembers(
+  config: NodeConfig,
+  { key, allowHttp }: { readonly key: string | undefined; readonly allowHttp: true | undefined },
+  timeoutMs: number,
+) {
+  const network = readNetwork({ network: config.file, allowHttp });
   const { overview, answers } = await checkNetworkHealth(
     network,
     await loadReaderKey(key ? { key } : {}, network),
@@ -48,8 +52,8 @@ export async function surveyMembers(config: NodeConfig, key: string | undefined,
     return { isRunning: true, peers, overview };
 
   // A member that still observes gives no report that counts.
-  const http = httpUrlOf(config);
-  const status = http === null ? null : await fetchStatus(http, timeoutMs);
+  const api = network.endpoints[0]?.api;
+  const status = api && (await fetchStatus(api, timeoutMs));
   const isRunning = status?.node.name === config.member && status.chain.chainId === toHex(network.genesis.chainId);
   return { isRunning, peers, overview };
 }

@@ -13,7 +13,7 @@ import {
   OPERATORS_DIRECTORY,
   REPLICA_KEY_FILE,
 } from '../../../cli/shared/network-files.ts';
-import { postTransaction } from '../../../cli/shared/node-api.ts';
+import { NodeApi } from '../../../cli/shared/node-api.ts';
 import { findFreePortRange } from '../../../cli/shared/ports.ts';
 import { fetchEpochs } from '../../../cli/shared/replica-epochs.ts';
 import { native } from '../../../crypto/native.ts';
@@ -70,7 +70,7 @@ export async function signedChange(
   joining?: { readonly name: string; readonly which: 'replica' | 'next' },
 ): Promise<{ readonly control: Uint8Array; readonly epoch: number }> {
   const { directory, genesis } = cluster;
-  const epochs = await fetchEpochs(cluster.api(cluster.names[1]!), genesis, askMs);
+  const epochs = await fetchEpochs(new NodeApi(cluster.api(cluster.names[1]!)), genesis, askMs);
   if (epochs === null) throw new Error('bench: no epochs are served');
   const { chainId } = genesis;
   const { epoch, hash, members } = epochs.last;
@@ -94,7 +94,7 @@ export async function signedChange(
 
 /** Resolves when a replica has accepted the transaction. */
 export async function submitChange(cluster: BenchCluster, control: Uint8Array): Promise<void> {
-  const answer = await postTransaction(cluster.api(cluster.names[1]!), control, askMs);
+  const answer = await new NodeApi(cluster.api(cluster.names[1]!)).postTransaction(control, askMs);
   if (answer?.code !== null) throw new Error(`bench: the change was not accepted: ${answer?.code} ${answer?.message}`);
 }
 

@@ -32,6 +32,7 @@ import { z } from 'zod';
 import { describeExit, LocalCluster } from '../../../cli/shared/cluster.ts';
 import { findNetwork } from '../../../cli/shared/network.ts';
 import { CONFIG_FILE, createNetwork, DATA_DIRECTORY } from '../../../cli/shared/network-files.ts';
+import { NodeApi } from '../../../cli/shared/node-api.ts';
 import { fetchStatus, type NodeStatus } from '../../../cli/shared/replica-http.ts';
 import { TokenStore } from '../../../daemon/access/tokens.ts';
 import type { Address, NodeConfigDocument } from '../../../daemon/config.ts';
@@ -203,7 +204,7 @@ export class BenchCluster {
   }
 
   async status(name: string): Promise<NodeStatus | null> {
-    return await fetchStatus(this.api(name), 2_000);
+    return await fetchStatus(new NodeApi(this.api(name)), 2_000);
   }
 
   /** Reads the replica's metrics once. Returns a function that adds up all series whose beginning matches a pattern. */

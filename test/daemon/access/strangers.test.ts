@@ -8,7 +8,7 @@ import { createServer as createHttpServer } from 'node:http';
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net';
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls';
 import t, { type Test } from 'tap';
-import { fetchJsonOrProblem, postTransaction } from '../../../cli/shared/node-api.ts';
+import { NodeApi } from '../../../cli/shared/node-api.ts';
 import { connect as connectClient } from '../../../client/index.ts';
 import { keyHintFor } from '../../../client/net/key-hint.ts';
 import { type OpenSocket, openWebSocket } from '../../../client/net/socket.ts';
@@ -381,6 +381,6 @@ t.test('a hostile member writes no escapes to the terminal of an operator', asyn
   t.teardown(() => void server.close());
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const plain = { code: 'busy', message: '?[2J??healthy' };
-  t.same(await postTransaction(url, new Uint8Array(1), 60_000), plain);
-  t.same(await fetchJsonOrProblem(url, 60_000), { status: 503, json: { error: plain } });
+  t.same(await new NodeApi(url).postTransaction(new Uint8Array(1), 60_000), plain);
+  t.same(await new NodeApi(url).fetchJsonOrProblem('/', 60_000), { status: 503, json: { error: plain } });
 });

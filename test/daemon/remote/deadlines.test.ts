@@ -6,6 +6,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t, { type Test } from 'tap';
+import { NodeApi } from '../../../cli/shared/node-api.ts';
 import { fetchEpochsFromAll } from '../../../cli/shared/replica-epochs.ts';
 import { type ClientOptions, connect } from '../../../client/index.ts';
 import { type OpenSocket, openWebSocket } from '../../../client/net/socket.ts';
@@ -269,7 +270,7 @@ t.test('[NET-8] a command gets a slow file of epochs', async (t) => {
   t.teardown(() => server.close().closeAllConnections());
   await once(server, 'listening');
 
-  const endpoints = [{ http: null }, { http: `http://127.0.0.1:${(server.address() as AddressInfo).port}` }];
+  const endpoints = [{ api: null }, { api: new NodeApi(`http://127.0.0.1:${(server.address() as AddressInfo).port}`) }];
   const known = await eventually(
     'the file is whole',
     async () => (await fetchEpochsFromAll(endpoints, genesis, FIRST_MS))[1],

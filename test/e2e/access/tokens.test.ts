@@ -225,7 +225,7 @@ t.test('commands, certifiedQuery and the page give each node its own token', asy
     { mode: 0o600 },
   );
   process.env.SYNOD_TOKEN_FILE = at('tokens');
-  t.same(findTokenInFile('https://proxy/a/v1/why'), ops);
+  t.same(findTokenInFile(at('tokens'), 'https://proxy/a/v1/why'), ops);
   for (const other of [
     'http://proxy/a',
     'https://proxy:1/a',
@@ -233,7 +233,7 @@ t.test('commands, certifiedQuery and the page give each node its own token', asy
     'https://proxy/a/b',
     'https://proxy/a/v1/../../b',
   ])
-    t.equal(findTokenInFile(`${other}/v1/why`), undefined, other);
+    t.equal(findTokenInFile(at('tokens'), `${other}/v1/why`), undefined, other);
   t.match(
     JSON.parse((await net.ok('status', '--network', 'net', '--json')).stdout).replicas,
     running.map((name) => ({ name, answers: true })),

@@ -5,6 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { NodeApi } from '../../../cli/shared/node-api.ts';
 import { fetchStatus } from '../../../cli/shared/replica-http.ts';
 import { connect } from '../../../client/index.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
@@ -47,7 +48,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   };
 
   const primaryOf = async (by: string) =>
-    (await eventually(`${by} answers`, () => fetchStatus(api(by), 2_000))).primary.name;
+    (await eventually(`${by} answers`, () => fetchStatus(new NodeApi(api(by)), 2_000))).primary.name;
   /** Signs with as few operators as needed, preferring those of the newest members. */
   const change = async (by: string, args: readonly string[], joining?: readonly string[]) => {
     const { quorum } = byzantineQuorums(members.length);
@@ -139,7 +140,7 @@ t.test('[EPO-12] [EPO-17] [EPO-24] 4 to 7 to 4, every original member replaced, 
   for await (const { header, bundles } of late.follow({ from: limited + 1, to: load.height }))
     if ((bundles?.length ?? 0) > 2) t.fail(`a block of ${bundles?.length} bundles, at ${header.height}`);
   const { height } = await eventually('all members have one head', async () => {
-    const all = await Promise.all(members.map((name) => fetchStatus(api(name), 2_000)));
+    const all = await Promise.all(members.map((name) => fetchStatus(new NodeApi(api(name)), 2_000)));
     const heads = new Set(all.map((each) => `${each?.height} ${each?.hash}`));
     return heads.size === 1 && all.every((each) => each !== null && each.height >= load.height) && all[0];
   });

@@ -117,8 +117,8 @@ export class ChaosStage extends EpochNet {
 
   /** Returns the whole status. Unlike `EpochNet`, sends the token that SYNOD_TOKEN_FILE has for the replica. */
   override status = async (name: string): Promise<NodeStatus | null> => {
-    const http = this.network.replicas.find((replica) => replica.name === name)?.http;
-    return http && this.isUp(name) ? fetchStatus(http, answerMsMax) : null;
+    const api = this.network.endpoints.find((each) => each.name === name)?.api;
+    return api && this.isUp(name) ? fetchStatus(api, answerMsMax) : null;
   };
 
   #count({ level, msg, type, code, kind }: LogEntry): void {

@@ -7,7 +7,7 @@ import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { connect, createServer as createTcpServer } from 'node:net';
 import { pipeline } from 'node:stream';
-import { fetchJsonOrProblem } from '../../../cli/shared/node-api.ts';
+import { NodeApi } from '../../../cli/shared/node-api.ts';
 import { FIRST_ANSWER_MS } from '../../../client/net/dial-times.ts';
 import { openWebSocket } from '../../../client/net/socket.ts';
 import { exitNow } from '../../../daemon/process/exit.ts';
@@ -48,7 +48,7 @@ await Promise.all([
   eventually('a member connects', dialAsMember),
   eventually(
     'HTTP answers',
-    async () => 'status' in (await fetchJsonOrProblem('http://far.test:7000/', FIRST_ANSWER_MS)),
+    async () => 'status' in (await new NodeApi('http://far.test:7000').fetchJsonOrProblem('/', FIRST_ANSWER_MS)),
   ),
 ]);
 console.log('done');

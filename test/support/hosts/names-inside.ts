@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { fetchJsonOrProblem } from '../../../cli/shared/node-api.ts';
+import { NodeApi } from '../../../cli/shared/node-api.ts';
 import { abortableDnsLookup } from '../../../client/net/lookup.ts';
 import { openWebSocket } from '../../../client/net/socket.ts';
 import { exitNow } from '../../../daemon/process/exit.ts';
@@ -53,7 +53,7 @@ const open = (name: string) =>
   new Promise((resolve) =>
     openWebSocket(`ws://${name}:7001`, { open: () => resolve('open'), message() {}, closed: resolve }),
   );
-const get = (name: string) => fetchJsonOrProblem(`http://${name}:7000/`, 60_000);
+const get = (name: string) => new NodeApi(`http://${name}:7000`).fetchJsonOrProblem('/', 60_000);
 const dialPeer = (name: string) =>
   new Promise((failed) =>
     dial({
