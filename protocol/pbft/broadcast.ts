@@ -48,6 +48,7 @@ import {
   laneOf,
   laneUsageOf,
   nameOf,
+  stageOf,
   storeBatch,
   storeBatchInLane,
   totalBlockShareOf,
@@ -280,7 +281,7 @@ export function onLaneReport(s: PbftState, peer: ReplicaId, epoch: Epoch, { held
     lane.wanted.delete(name);
 
     const batch = lanes.held.get(name);
-    if (batch?.confirmedBy === null) maybeConfirmRelay(s, batch);
+    if (batch !== undefined && stageOf(s, batch) === 'unconfirmed') maybeConfirmRelay(s, batch);
 
     // An honest member holds the batch. It is probably on its way here too, so the request waits a little (LANE-4).
     if (isMissing && hasFreshReports(s, reports))
@@ -354,7 +355,7 @@ export function forgetPeerReports(s: PbftState, peer: ReplicaId): void {
 function maybeQueueRelay(s: PbftState, batch: HeldBatch, peer: ReplicaId): void {
   const { name, flight, relayedAt } = batch;
   // The peer takes the owner's copy as a new batch. Other members can relay a settled batch, and a replay (LANE-11).
-  const mayBeOld = batch.confirmedBy === null || isBatchSettled(s, batch);
+  const mayBeOld = stageOf(s, batch) !== 'spreading';
   if (batch.owner === s.self && mayBeOld) return;
 
   const isSent = pathTo(s, peer).unacknowledged.some((each) => each.flight === flight);

@@ -16,6 +16,24 @@ export interface BatchReports {
   at: number;
 }
 
+/**
+ * How far a stored batch has come; `stageOf` in lanes.ts returns it. Being named in a proposal is not a stage, because
+ * credit lets the primary order a batch before that batch settles (LANE-6).
+ */
+export type BatchStage =
+  /** [LANE-11] A relay that may be a replay. It stays outside the lane, and only serves to rebuild blocks. */
+  | 'unconfirmed'
+  /** [LANE-5] In the lane, and fewer than a quorum have passed it. Any later stage can fall back to this one. */
+  | 'spreading'
+  /** [LANE-8] Settled, and its clock does not run, usually because earlier batches fill the lane's part of a window. */
+  | 'queued'
+  /** [LANE-8] Settled, and the primary owes it. Its clock runs from `dueAt`. */
+  | 'due'
+  /** [LANE-9] Settled, and the primary owes it no more: no bundle was orderable, or it was due for too long. */
+  | 'stuck'
+  /** [LANE-2] Settled, with nothing left to order. It leaves the lane, and stays in the store for late wants. */
+  | 'finished';
+
 export interface HeldBatch extends BatchReports, Pick<BundleBatch, 'number' | 'flight' | 'bundles'> {
   readonly name: BatchName;
   readonly owner: ReplicaId;

@@ -44,7 +44,7 @@
 // node-0 and node-1 hold the batch, and wants it. They relay it, and pass it. Only then does the primary propose it.
 //
 // This file has the store and the clock. broadcast.ts has the reports and relays, propose.ts the primary's choice, and
-// compact-block.ts the backup's check. lanes-state.ts has the data.
+// compact-block.ts the backup's check. lanes-state.ts has the data, and the stages of a batch.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { LayoutWriter } from '../base/layout.ts';
@@ -59,7 +59,7 @@ import { judgeAuthority, judgeControl } from '../epoch/successor.ts';
 import { controlIn } from '../verify/epoch-chain.ts';
 import { NAME_BYTES } from '../wire/limits.ts';
 import type { BatchName, BundleBatch } from '../wire/replica-messages.ts';
-import type { BatchReports, HeldBatch, Lane } from './lanes-state.ts';
+import type { BatchReports, BatchStage, HeldBatch, Lane } from './lanes-state.ts';
 import type { PbftState } from './state.ts';
 
 /**
@@ -101,6 +101,14 @@ export const unconfirmedRelaysOf = (s: PbftState, member: ReplicaId): HeldBatch[
 export const allBatches = (s: PbftState): HeldBatch[] => s.members.flatMap(({ id }) => batchesOf(s, id));
 
 export const isBatchSettled = (s: PbftState, { passers }: BatchReports): boolean => passers.size >= s.quorums.quorum;
+
+export function stageOf(s: PbftState, batch: HeldBatch): BatchStage {
+  if (batch.confirmedBy === null) return 'unconfirmed';
+  if (!isBatchSettled(s, batch)) return 'spreading';
+  if (batch.openBundles.size === 0) return 'finished';
+  if (batch.stuckAt !== null) return 'stuck';
+  return batch.dueAt === null ? 'queued' : 'due';
+}
 
 /** True if more than this many T have passed since the time. False for null. */
 export const isOlderThanTimeouts = (s: PbftState, at: number | null, timeouts: number): boolean =>
@@ -345,10 +353,11 @@ export function updateLaneTimers(s: PbftState): void {
   for (const { id } of s.members) {
     let blocks = 0;
     for (const batch of batchesOf(s, id)) {
-      if (isBatchSettled(s, batch) && batch.openBundles.size === 0) finishBatch(s, batch);
+      const stage = stageOf(s, batch);
+      if (stage === 'finished') finishBatch(s, batch);
 
       // The first waiting batch is always due. The next ones are due as far as they fit the lane's part of a window.
-      const isWaiting = isBatchSettled(s, batch) && batch.openBundles.size > 0 && batch.stuckAt === null;
+      const isWaiting = stage === 'queued' || stage === 'due';
       const isDue = isWaiting && (blocks === 0 || blocks + batch.blocks <= dueBlocksPerLane(s));
       if (isWaiting) blocks += batch.blocks;
 
@@ -392,11 +401,11 @@ export function sweepLanes(s: PbftState): void {
 
   for (const batch of lanes.held.values()) {
     if (isOlderThanTimeouts(s, batch.announcedAt, 1)) closeUnorderableBundles(s, batch);
-    if (batch.confirmedBy !== null && !isBatchSettled(s, batch) && isBatchInTransit(s, batch)) batch.at = s.now;
+    const stage = stageOf(s, batch);
+    if (stage === 'spreading' && isBatchInTransit(s, batch)) batch.at = s.now;
     if (!isBatchExpired(s, batch)) continue;
 
-    const hasHadItsTurn = batch.stuckAt !== null && batch.openBundles.size > 0 && isBatchSettled(s, batch);
-    if (hasHadItsTurn) retireBatch(s, batch);
+    if (stage === 'stuck') retireBatch(s, batch);
     evictBatch(s, batch);
   }
 
@@ -515,7 +524,7 @@ function markBatchStuck(s: PbftState, batch: HeldBatch): void {
 }
 
 /**
- * [EPO-15] After an own change, drops the batches that this epoch would not have taken as they are:
+ * [EPO-15] After a single-operator change, drops the batches that this epoch would not have taken as they are:
  * - A batch under a replaced key cannot be relayed, so its owner sends the bundles again.
  * - A change that did not fit the previous epoch may have arrived unchecked. If it is forged, drafts would verify it
  *   again and again, and peers would refuse the batch. A valid batch returns as a relay, if other members hold it.
@@ -530,7 +539,7 @@ export function dropOutdatedBatches(s: PbftState, previous: EpochDocument): void
   };
 
   for (const batch of s.lanes.held.values()) {
-    // An own change keeps the members and their numbers.
+    // A single-operator change keeps the members and their numbers.
     const hasNewKey = !equalBytes(document.members[batch.owner]!.publicKey, previous.members[batch.owner]!.publicKey);
     if (hasNewKey || batch.bundles.some(needsCheck)) evictBatch(s, batch);
   }
@@ -543,7 +552,7 @@ export function dropOutdatedBatches(s: PbftState, previous: EpochDocument): void
 }
 
 function evictBatch(s: PbftState, batch: HeldBatch): void {
-  if (batch.stuckAt === null && batch.confirmedBy !== null) markBatchStuck(s, batch);
+  if (batch.stuckAt === null && stageOf(s, batch) !== 'unconfirmed') markBatchStuck(s, batch);
   removeBatchFromLane(s, batch);
 
   const { unconfirmed, finished, surplus } = laneOf(s, batch.owner);
