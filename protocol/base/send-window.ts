@@ -41,6 +41,8 @@ interface InFlight {
   readonly load: number;
   /** The bytes that were acknowledged before these were sent, and when the uplink began on the next ones. */
   readonly before: Delivered;
+  /** False if the message's delay says nothing about the link. The sender then reports no acknowledgement. */
+  readonly isTimed: boolean;
 }
 
 interface Delivered {
@@ -93,10 +95,10 @@ export class SendWindow {
   }
 
   /** Notes a message. `key` must differ from the keys in flight. */
-  recordSent(key: number, bytes: number, now: Millis): void {
+  recordSent(key: number, bytes: number, now: Millis, { isTimed = true } = {}): void {
     if (this.bytes === 0) this.total = { ...this.total, at: now };
     this.bytes += bytes;
-    this.flights.set(key, { bytes, sentAt: now, load: this.bytes, before: this.total });
+    this.flights.set(key, { bytes, sentAt: now, load: this.bytes, before: this.total, isTimed });
   }
 
   /**

@@ -46,8 +46,7 @@ export function targetBlockBytes({ feed: { window, followers }, parameters, chai
 export function recordValueSent({ feed, now }: CrashState, { header, bundles }: Block, isNew = true): void {
   const bytes = payloadBytes(bundles) + bundles.length * OVERHEAD_BYTES.bundle + OVERHEAD_BYTES.value;
   feed.window.removeFlight(header.height);
-  feed.window.removeFlight(-header.height);
-  feed.window.recordSent(isNew ? header.height : -header.height, bytes * feed.followers.length, now);
+  feed.window.recordSent(header.height, bytes * feed.followers.length, now, { isTimed: isNew });
 }
 
 /** [LINK-10] Adapts the window to the time for which the chosen value has waited behind earlier ones. */
@@ -55,7 +54,7 @@ export function recordValueChosen(s: CrashState, { header, bundles }: Block): vo
   const { feed, now, parameters, self, uplink } = s;
   const { window, busy, deliveredAt } = feed;
   const flight = window.flights.get(header.height);
-  if (flight === undefined || header.proposer !== self) return;
+  if (!flight?.isTimed || header.proposer !== self) return;
 
   const ms = now - Math.max(deliveredAt, flight.sentAt);
   feed.busy = { bytes: RATE_DECAY * busy.bytes + flight.bytes, ms: RATE_DECAY * busy.ms + ms };
@@ -71,7 +70,7 @@ export function recordValueChosen(s: CrashState, { header, bundles }: Block): vo
 
 /** Takes the values up to a height out of the window, without a measurement. */
 export function discardSentUpTo({ feed, chainState }: CrashState, upTo: number): void {
-  for (const key of feed.window.flights.keys()) if (Math.abs(key) <= upTo) feed.window.removeFlight(key);
+  for (const slot of feed.window.flights.keys()) if (slot <= upTo) feed.window.removeFlight(slot);
   for (const slot of feed.sent.keys()) if (slot <= chainState.height) feed.sent.delete(slot);
 }
 

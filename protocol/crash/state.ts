@@ -58,7 +58,7 @@ export interface LeadershipTransfer {
 
 /** A proposer's measurements of its uplink (flow-control.ts). */
 export interface ProposerFeed {
-  /** The keys are slots. They are negative for values whose delay says nothing about the link. */
+  /** The keys are slots. */
   readonly window: SendWindow;
   /** The replicas that keep the log, without this one. */
   readonly followers: readonly ReplicaId[];
