@@ -3,7 +3,9 @@
 // Calls may be pipelined. The process answers in order, so each answer belongs to the oldest open call.
 // The application is not trusted: every message is checked against return-schemas.ts before it is used.
 // The first failure kills the process, and rejects all open and later calls. A failure is an exception, a malformed
-// answer, an exit, or a call that takes longer than `callMsMax`. This class never restarts; executor.ts does that.
+// answer, an exit, or a call that takes longer than `callMsMax`. Nothing here restarts; executor.ts does that.
+//
+// `AppConnection` carries the calls. `AppProcess` has a method for each call, and exists only after `open` has returned.
 
 import { resolve } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -103,29 +105,23 @@ const CLOSED = 'the application was closed';
 /** Anybody can choose the input of these calls, so no progress extends their time. */
 const hasFixedTimeout = (method: Call['method']): boolean => method === 'admit' || method === 'query';
 
+type OpenedApp = Pick<AppProcess, 'position' | 'binding' | 'durable' | 'code' | 'has'>;
+
 export class AppProcess {
   /** The application's position after the last call that has returned. */
-  position!: Position;
+  position: Position;
   /** The chain and the last block that `open` has named, in hex. */
-  binding!: { readonly chainId?: string | undefined; readonly blockHash?: string | undefined };
+  readonly binding: { readonly chainId?: string | undefined; readonly blockHash?: string | undefined };
   /** The durable height that `open` has named. */
-  durable!: number;
-  code!: AppCode;
+  readonly durable: number;
+  readonly code: AppCode;
   /** The optional parts that the application implements. */
-  has!: Readonly<Record<'admit' | 'query' | 'snapshots' | 'verify' | 'healing', boolean>>;
+  readonly has: Readonly<Record<'admit' | 'query' | 'snapshots' | 'verify' | 'healing', boolean>>;
   /** Resolves to the reason when the process is gone. */
   readonly ended: Promise<AppError>;
   /** Runs when a block has been sent. A call that is made here sees the state of exactly that height. */
   afterBlock: ((height: number) => void) | undefined;
-  readonly #process: AppRun;
-  readonly #pendingCalls: PendingCall[] = [];
-  #failure: AppError | null = null;
-  #isClosing = false;
-  #isSubmitting = false;
-  /** The ticks for which the oldest call has waited. */
-  #ticks = 0;
-  /** When the process began the oldest call. */
-  #busySince = 0;
+  readonly #connection: AppConnection;
 
   /**
    * Starts the process, and resolves when the application has opened its state.
@@ -133,75 +129,40 @@ export class AppProcess {
    */
   static async start(options: AppProcessOptions, launch = launchChild): Promise<AppProcess> {
     options.signal?.throwIfAborted();
-    const app = new AppProcess(options, launch);
+    const connection = new AppConnection(options, launch);
     try {
-      return Object.assign(
-        app,
-        await app.#callApp<object>({
-          method: 'open',
-          module: resolve(options.module),
-          pinned: options.pinned,
-          options: options.options ?? [],
-          maySubmit: options.submit !== undefined,
-          chain: options.chain,
-        }),
-      );
+      const opened = await connection.call<OpenedApp>({
+        method: 'open',
+        module: resolve(options.module),
+        pinned: options.pinned,
+        options: options.options ?? [],
+        maySubmit: options.submit !== undefined,
+        chain: options.chain,
+      });
+      return new AppProcess(connection, opened);
     } catch {
-      throw await app.ended;
+      throw await connection.ended;
     }
   }
 
-  private constructor(options: AppProcessOptions, launch: typeof launchChild) {
-    const {
-      callMsMax = 30_000,
-      output = (text) => process.stderr.write(`${markAppLines(text).join('\n')}\n`),
-      signal,
-    } = options;
-    this.#process = launch(
-      { output, message: (message) => this.#onMessage(message, options) },
-      { debuggerPort: options.debuggerPort },
-    );
-
-    const timer = setInterval(() => {
-      const method = this.#pendingCalls[0]?.method;
-      if (method === undefined || ++this.#ticks <= TICKS_PER_TIMEOUT) return;
-      const remedy = `raise limits.appCallMsMax${hasFixedTimeout(method) ? '' : ', or call chain.progress()'}`;
-      this.#killWithError(`${method}: no answer within ${callMsMax} ms; if it is only slow, ${remedy}`, 'app-hung');
-    }, callMsMax / TICKS_PER_TIMEOUT);
-
-    const clock = setInterval(() => {
-      const quorumTime = options.quorumTime?.() ?? null;
-      if (options.submit || quorumTime !== null)
-        this.#notifyApp({ quorumTime, notReady: options.whyNotReady?.() ?? null });
-    }, CLOCK_MS);
-
-    // An application that has not opened has nothing to close.
-    const abort = () => void (this.position === undefined ? this.kill() : this.close());
-    signal?.addEventListener('abort', abort);
-
-    this.ended = this.#process.ended.then((reason) => {
-      clearInterval(timer);
-      clearInterval(clock);
-      signal?.removeEventListener('abort', abort);
-
-      const failure = this.#rejectPendingCalls(
-        new AppError('app-failed', printableText.parse(reason?.replace(WATCHED, '') ?? CLOSED)),
-      );
-      const named = WATCHED.exec(reason ?? '')?.[1];
-      failure.executing = named === 'nothing' ? null : named;
-      if (failure.code === 'app-hung') failure.message += LAST_SEEN.exec(reason ?? '')?.[0] ?? '';
-      return failure;
-    });
+  private constructor(connection: AppConnection, opened: OpenedApp) {
+    this.#connection = connection;
+    this.ended = connection.ended;
+    this.position = opened.position;
+    this.binding = opened.binding;
+    this.durable = opened.durable;
+    this.code = opened.code;
+    this.has = opened.has;
   }
 
   /** The number of calls that have not returned. */
   get backlog(): number {
-    return this.#pendingCalls.length;
+    return this.#connection.pendingCalls.length;
   }
 
   /** How long the process has worked on its present call, or 0 if it has none. */
   get busyMs(): number {
-    return this.backlog === 0 ? 0 : performance.now() - this.#busySince;
+    return this.backlog === 0 ? 0 : performance.now() - this.#connection.busySince;
   }
 
   async execute(block: OrderedBlock): Promise<Executed> {
@@ -219,12 +180,13 @@ export class AppProcess {
       submitters: packKeys(submitters),
       indexes: JSON.stringify(indexes),
     };
-    const done = await this.#callApp<CompactExecuted>(
+    const done = await this.#connection.call<CompactExecuted>(
       { method: 'execute', height, version: toNamedVersion({ version, keepsIds }), ...block, ...packed, ...node },
       chargeTime,
+      () => this.afterBlock?.(height),
     );
     if (done.codes !== undefined && !areValidResultCodes(done.codes, transactions.length))
-      throw this.#killWithError('execute: the results are malformed');
+      throw this.#connection.killWithError('execute: the results are malformed');
 
     this.position = { height, hash: done.hash };
     return {
@@ -241,28 +203,28 @@ export class AppProcess {
     transactions: readonly Bytes[],
     chargeTime?: ChargeTime,
   ): Promise<'valid' | (Refusal & { readonly index?: number })> {
-    return this.#callApp({ method: 'admit', packed: packTransactions(transactions) }, chargeTime);
+    return this.#connection.call({ method: 'admit', packed: packTransactions(transactions) }, chargeTime);
   }
 
   query(path: string, data: Bytes, chargeTime?: ChargeTime): Promise<(Answer & Position) | Refusal> {
-    return this.#callApp({ method: 'query', path, data }, chargeTime);
+    return this.#connection.call({ method: 'query', path, data }, chargeTime);
   }
 
   scrub(cursor: string): Promise<string | null> {
-    return this.#callApp({ method: 'scrub', cursor });
+    return this.#connection.call({ method: 'scrub', cursor });
   }
 
   /** Without a batch, only returns which outcomes are lacking. */
   fillOutcomes(lowest: number, batch: Bytes | null = new Uint8Array()): Promise<Lack | null> {
-    return this.#callApp({ method: 'fill', batch, lowest });
+    return this.#connection.call({ method: 'fill', batch, lowest });
   }
 
   takeSnapshot(kept: readonly number[] = [], chargeTime?: ChargeTime): Promise<Snapshot> {
-    return this.#callApp({ method: 'take', kept }, chargeTime);
+    return this.#connection.call({ method: 'take', kept }, chargeTime);
   }
 
   verifyChunk({ height, hash }: Position, chunk: Bytes, previous: Bytes | null): Promise<'more' | 'last' | 'wrong'> {
-    return this.#callApp({ method: 'verify', certified: { height, hash }, chunk, previous });
+    return this.#connection.call({ method: 'verify', certified: { height, hash }, chunk, previous });
   }
 
   /**
@@ -276,7 +238,7 @@ export class AppProcess {
     isStillWanted = () => true,
   ): Promise<Bytes> {
     for (; isStillWanted(); await pause(CHUNK_PAUSE_MS)) {
-      const chunk = await this.#callApp<Bytes | null>(
+      const chunk = await this.#connection.call<Bytes | null>(
         { method: 'chunk', snapshot, index, mayPostpone: true },
         chargeTime,
       );
@@ -287,19 +249,83 @@ export class AppProcess {
 
   /** Make no other call until this one has returned. */
   async restore(snapshot: Snapshot, chunks: AsyncIterable<Bytes> | Iterable<Bytes>): Promise<Position> {
-    for await (const chunk of chunks) await this.#callApp({ method: 'restore', snapshot, chunk });
-    const position = await this.#callApp<Position | undefined>({ method: 'restore', snapshot, chunk: null });
-    if (position === undefined) throw this.#killWithError('restore: the answer is malformed');
+    for await (const chunk of chunks) await this.#connection.call({ method: 'restore', snapshot, chunk });
+    const position = await this.#connection.call<Position | undefined>({ method: 'restore', snapshot, chunk: null });
+    if (position === undefined) throw this.#connection.killWithError('restore: the answer is malformed');
     this.position = position;
     return this.position;
   }
 
-  async kill(reason = 'the process was killed'): Promise<void> {
-    this.#killWithError(reason);
-    await this.ended;
+  kill(reason?: string): Promise<void> {
+    return this.#connection.kill(reason);
   }
 
   /** Lets the application close. Returns the reason if it has failed, then or earlier. */
+  close(): Promise<AppError | null> {
+    return this.#connection.close();
+  }
+}
+
+class AppConnection {
+  readonly ended: Promise<AppError>;
+  readonly #process: AppRun;
+  readonly pendingCalls: PendingCall[] = [];
+  #failure: AppError | null = null;
+  #isClosing = false;
+  #isSubmitting = false;
+  /** The ticks for which the oldest call has waited. */
+  #ticks = 0;
+  /** When the process began the oldest call. */
+  busySince = 0;
+
+  constructor(options: AppProcessOptions, launch: typeof launchChild) {
+    const {
+      callMsMax = 30_000,
+      output = (text) => process.stderr.write(`${markAppLines(text).join('\n')}\n`),
+      signal,
+    } = options;
+    this.#process = launch(
+      { output, message: (message) => this.#onMessage(message, options) },
+      { debuggerPort: options.debuggerPort },
+    );
+
+    const timer = setInterval(() => {
+      const method = this.pendingCalls[0]?.method;
+      if (method === undefined || ++this.#ticks <= TICKS_PER_TIMEOUT) return;
+      const remedy = `raise limits.appCallMsMax${hasFixedTimeout(method) ? '' : ', or call chain.progress()'}`;
+      this.killWithError(`${method}: no answer within ${callMsMax} ms; if it is only slow, ${remedy}`, 'app-hung');
+    }, callMsMax / TICKS_PER_TIMEOUT);
+
+    const clock = setInterval(() => {
+      const quorumTime = options.quorumTime?.() ?? null;
+      if (options.submit || quorumTime !== null)
+        this.#notifyApp({ quorumTime, notReady: options.whyNotReady?.() ?? null });
+    }, CLOCK_MS);
+
+    // An application that has not opened has nothing to close.
+    const abort = () => void (this.pendingCalls[0]?.method === 'open' ? this.kill() : this.close());
+    signal?.addEventListener('abort', abort);
+
+    this.ended = this.#process.ended.then((reason) => {
+      clearInterval(timer);
+      clearInterval(clock);
+      signal?.removeEventListener('abort', abort);
+
+      const failure = this.#rejectPendingCalls(
+        new AppError('app-failed', printableText.parse(reason?.replace(WATCHED, '') ?? CLOSED)),
+      );
+      const named = WATCHED.exec(reason ?? '')?.[1];
+      failure.executing = named === 'nothing' ? null : named;
+      if (failure.code === 'app-hung') failure.message += LAST_SEEN.exec(reason ?? '')?.[0] ?? '';
+      return failure;
+    });
+  }
+
+  async kill(reason = 'the process was killed'): Promise<void> {
+    this.killWithError(reason);
+    await this.ended;
+  }
+
   async close(): Promise<AppError | null> {
     if (!this.#isClosing && this.#failure === null) this.#process.close();
     this.#isClosing = true;
@@ -307,7 +333,7 @@ export class AppProcess {
     return error.message.endsWith(CLOSED) ? null : error;
   }
 
-  #callApp<Value>(call: Call, chargeTime?: ChargeTime): Promise<Value> {
+  call<Value>(call: Call, chargeTime?: ChargeTime, onSent?: () => void): Promise<Value> {
     return new Promise((resolve, reject) => {
       if (this.#failure !== null || this.#isClosing) return reject(this.#failure ?? new AppError('app-failed', CLOSED));
 
@@ -319,10 +345,10 @@ export class AppProcess {
       };
 
       const height = call.method === 'execute' ? call.height : undefined;
-      if (this.#pendingCalls.push({ method: call.method, height, onReturn: done, reject }) === 1)
-        this.#busySince = sentAt;
+      if (this.pendingCalls.push({ method: call.method, height, onReturn: done, reject }) === 1)
+        this.busySince = sentAt;
       this.#process.send(call);
-      if (height !== undefined) this.afterBlock?.(height);
+      onSent?.();
     });
   }
 
@@ -330,8 +356,8 @@ export class AppProcess {
     if (this.#failure !== null) return;
 
     const { data: result } = returnSchema.safeParse(message);
-    const [call] = this.#pendingCalls;
-    if (result !== undefined && 'error' in result) return void this.#killWithError(result.error);
+    const [call] = this.pendingCalls;
+    if (result !== undefined && 'error' in result) return void this.killWithError(result.error);
     if (result !== undefined && 'submit' in result) return this.#onAppSubmission(result.submit, submit);
     if (result !== undefined && 'progress' in result) {
       if (call === undefined || hasFixedTimeout(call.method)) return;
@@ -339,18 +365,18 @@ export class AppProcess {
       return progress?.();
     }
 
-    if (result === undefined || call === undefined) return void this.#killWithError('a message answers no call');
+    if (result === undefined || call === undefined) return void this.killWithError('a message answers no call');
     const { success, data } = returnSchemas[call.method].safeParse(result.value);
-    if (!success) return void this.#killWithError(`${call.method}: the answer is malformed`);
+    if (!success) return void this.killWithError(`${call.method}: the answer is malformed`);
 
     this.#ticks = 0;
-    this.#pendingCalls.shift();
-    this.#busySince = performance.now();
+    this.pendingCalls.shift();
+    this.busySince = performance.now();
     call.onReturn(data, result.micros);
   }
 
   #onAppSubmission(packed: Bytes, submit: AppProcessOptions['submit']): void {
-    if (submit === undefined || this.#isSubmitting) return void this.#killWithError('a submission comes out of turn');
+    if (submit === undefined || this.#isSubmitting) return void this.killWithError('a submission comes out of turn');
     this.#isSubmitting = true;
     void submit(unpackTransactions(packed)).then((submitted) => {
       this.#isSubmitting = false;
@@ -362,14 +388,14 @@ export class AppProcess {
     if (this.#failure === null && !this.#isClosing) this.#process.send(message);
   }
 
-  #killWithError(reason: string, code: AppError['code'] = 'app-failed'): AppError {
+  killWithError(reason: string, code: AppError['code'] = 'app-failed'): AppError {
     if (this.#failure === null) this.#process.kill();
     return this.#rejectPendingCalls(new AppError(code, reason));
   }
 
   #rejectPendingCalls(error: AppError): AppError {
-    this.#failure ??= Object.assign(error, { height: this.#pendingCalls[0]?.height });
-    for (const { reject } of this.#pendingCalls.splice(0)) reject(this.#failure);
+    this.#failure ??= Object.assign(error, { height: this.pendingCalls[0]?.height });
+    for (const { reject } of this.pendingCalls.splice(0)) reject(this.#failure);
     return this.#failure;
   }
 }
