@@ -1,5 +1,5 @@
 // The daemon's Prometheus metrics: the `Meter` that all parts report to, and the text of GET /metrics.
-// daemon/telemetry/series.ts lists every series with its help text; any other name is a bug and throws.
+// daemon/telemetry/series.ts lists every series with its help text; the compiler refuses any other name.
 //
 // Callers report times in milliseconds, under names that end in _ms. Those series are exported as _seconds, the base
 // unit of Prometheus.
@@ -23,7 +23,7 @@ import type { Meter, ReplicaPort } from '../ports.ts';
 import { LoopDelays } from '../process/event-loop-delay.ts';
 import { LabelledCells, type Labels } from './labelled-cells.ts';
 import type { ReaderLag } from './reader-lag.ts';
-import { consensusGauges, type SeriesShape, seriesTable, slowSeconds } from './series.ts';
+import { consensusGauges, type SeriesName, type SeriesShape, seriesTable, slowSeconds } from './series.ts';
 
 const DAY_MS = 86_400_000;
 
@@ -91,22 +91,22 @@ export class Metrics implements Meter {
       if (name.startsWith('nodejs_eventloop_')) this.registry.removeSingleMetric(name);
   }
 
-  count(name: string, labels: Labels = NO_LABELS, by = 1): void {
+  count(name: SeriesName<'counter'>, labels: Labels = NO_LABELS, by = 1): void {
     this.#getSeries(name, 'counter').cells.getOrCreate(labels).by += by;
   }
 
-  gauge(name: string, value: number, labels: Labels = NO_LABELS): void {
+  gauge(name: SeriesName<'gauge'>, value: number, labels: Labels = NO_LABELS): void {
     const { metric, cells, scale } = this.#getSeries(name, 'gauge');
     metric.set(cells.getOrCreate(labels), value * scale);
   }
 
-  observe(name: string, value: number, labels: Labels = NO_LABELS): void {
+  observe(name: SeriesName<'histogram'>, value: number, labels: Labels = NO_LABELS): void {
     const { metric, cells, scale } = this.#getSeries(name, 'histogram');
     metric.observe(cells.getOrCreate(labels), value * scale);
   }
 
   /** Returns a counter's sum over all labels. */
-  totalOf(name: string): number {
+  totalOf(name: SeriesName<'counter'>): number {
     return [...this.#getSeries(name, 'counter').cells.values()].reduce((sum, { by, scraped }) => sum + by + scraped, 0);
   }
 
@@ -163,7 +163,7 @@ export class Metrics implements Meter {
   /** Removes the gauges of former members, which would keep an alert firing. Evidence stays. */
   #removeGaugesOfFormerMembers(names: readonly string[]): void {
     for (const [name, series] of this.#series) {
-      if (series.type !== 'gauge' || name === 'synod_evidence_kept') continue;
+      if (series.type !== 'gauge' || name === ('synod_evidence_kept' satisfies SeriesName<'gauge'>)) continue;
       for (const labels of series.cells.values())
         if (labels.peer && !names.includes(labels.peer)) series.metric.remove(labels);
     }
@@ -176,7 +176,7 @@ export class Metrics implements Meter {
       synod_reader_lag_transactions: 'transactions',
       synod_reader_lag_ms: 'ms',
       synod_reader_silent_ms: 'silentMs',
-    } as const;
+    } as const satisfies Partial<Record<SeriesName<'gauge'>, keyof ReaderLag>>;
 
     for (const [name, field] of Object.entries(fields)) {
       const { metric, scale } = this.#getSeries(name, 'gauge');
@@ -228,7 +228,7 @@ export class Metrics implements Meter {
   }
 
   /** Adds the growth of one of the core's counts to a counter. The core's count restarts with each epoch. */
-  #followCoreCount(name: string, count: number): void {
+  #followCoreCount(name: SeriesName<'counter'>, count: number): void {
     const before = this.#coreCounts.get(name) ?? 0;
     this.count(name, {}, count < before ? count : count - before);
     this.#coreCounts.set(name, count);
@@ -301,7 +301,7 @@ export class Metrics implements Meter {
       case 'gauge': {
         const metric = new Gauge(options);
         // A gauge begins at 0, which would raise an alert at a node without an application.
-        if (name === 'synod_app_up') metric.remove();
+        if (name === ('synod_app_up' satisfies SeriesName<'gauge'>)) metric.remove();
         return { type: shape.type, cells: new LabelledCells(labelNames, (labels) => labels), metric };
       }
       case 'histogram':

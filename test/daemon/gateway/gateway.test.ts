@@ -83,7 +83,9 @@ t.test('metrics: every series is in the table, and an unknown name throws', asyn
     t.match(name, shape.type === 'counter' ? /_total$/ : /(?<!_total)$/, `${name} ends as its type says`);
     t.match(shape.help, /^\S.*\.$/, `${name} has a sentence`);
   }
+  // @ts-expect-error The table has no such series.
   t.throws(() => metrics.count('synod_nothing_total'), /not a counter/);
+  // @ts-expect-error The series is a counter.
   t.throws(() => metrics.gauge('synod_blocks_decided_total', 1), /not a gauge/);
   t.throws(() => metrics.count('synod_blocks_decided_total', { colour: 'red' }), /label/);
   metrics.observe('synod_phase_ms', 250, { phase: 'proposed-to-decided' });
