@@ -72,8 +72,8 @@ for (const release of testedReleases)
     const token = readFileSync(join(cwd, 'token'), 'utf8');
     const authenticate = () => new TokenStore(join(cwd, 'restored/data')).authenticate(token);
     t.equal(authenticate(), null, 'no token works before the import');
-    const imported = await run('node token import restored --from-backup old');
-    if (WITHOUT_TOKENS.includes(release)) t.match([imported.code, authenticate()], [2, null]);
+    const imported = await run('node token import restored --from-backup old --leave-open');
+    if (WITHOUT_TOKENS.includes(release)) t.match(imported, { code: 2, stderr: /This node has no .*token/ });
     else t.match([imported.code, authenticate()], [0, { name: 'old' }], imported.stderr);
 
     t.match(await run('node repair restored'), { stdout: /log: valid, blocks 1 to/ });
