@@ -14,7 +14,7 @@ import { checkedStatementBytes, type FrameSigningBytes } from './statement.ts';
 export interface ClientSigner {
   /** 32 bytes. */
   readonly publicKey: Bytes;
-  /** [AUTH-12] The passes that the client shows in its hello. */
+  /** [AUTH-12] The read credentials that the client shows in its hello. */
   readonly passes?: Bytes | undefined;
   /** 64 bytes, over the layout of protocol/chain/bundle.ts. */
   signBundle(digest: Hash): Bytes;

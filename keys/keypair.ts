@@ -14,7 +14,7 @@
 //   client-key.ts    a client: bundles and requests
 //   authority.ts     an operator: epoch changes; an issuer: grants
 //   join.ts          a new replica: the epoch change that brings it in
-//   reader-pass.ts   a node: the pass with which the commands in its folder read
+//   reader-pass.ts   a node: the read credential with which the commands in its folder read
 //   party.ts         a founder: its entry in the genesis document
 //   user-key.ts      a ledger's user: transactions, which only the application checks
 //

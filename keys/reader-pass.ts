@@ -1,15 +1,16 @@
-// [AUTH-12] A pass lends one key's right to read to another key. The lender is the *sponsor*.
+// [AUTH-12] A read credential lends one key's right to read to another key. The lender is the *sponsor*.
 //
-// A pass is the sponsor's public key, and its signature over the reader's public key. A client shows its passes in its
-// hello, and proves the reader's key in the handshake, so a copied pass is useless. A pass states no right: the node
-// looks up the sponsor's rights at every read. So the pass ends with those rights, and needs no revocation.
+// A read credential is the sponsor's public key, and its signature over the reader's public key. A client shows its
+// read credentials in its hello, and proves the reader's key in the handshake, so a copied read credential is useless.
+// A read credential states no right: the node looks up the sponsor's rights at every read. So the read credential ends
+// with those rights, and needs no revocation.
 //
-// Commands read with a pass, because a diagnosis should not open the key that votes, and asking through the own node
-// fails just when that node is down. A pass has no expiry, because it must work after a long outage and with a wrong
-// clock.
+// Commands read with a read credential, because a diagnosis should not open the key that votes, and asking through the
+// own node fails just when that node is down. A read credential has no expiry, because it must work after a long outage
+// and with a wrong clock.
 //
-// Example: during a rotation, a reader has passes from a member's old and new key. Before the change only the first
-// sponsor is known, and afterwards only the second.
+// Example: during a rotation, a reader has read credentials from a member's old and new key. Before the change only the
+// first sponsor is known, and afterwards only the second.
 
 import { type Bytes, concat } from '../crypto/bytes.ts';
 import type { Crypto } from '../crypto/provider.ts';
@@ -22,15 +23,15 @@ const tag = domainTag('synod-v1:pass');
 
 export type ReaderKey = SecretKey & { readonly passes: Bytes };
 
-/** Attaches a pass from each sponsor to the key, and returns the key. Give the newest sponsor last. */
+/** Attaches a read credential from each sponsor to the key, and returns the key. Give the newest sponsor last. */
 export function attachReaderPasses(reader: SecretKey, sponsors: readonly SecretKey[], chainId: Hash): ReaderKey {
   const parts = sponsors.flatMap((each) => [each.publicKey, signBytes(each, concat(tag, chainId, reader.publicKey))]);
   return Object.assign(reader, { passes: concat(...parts) });
 }
 
 /**
- * Returns the last known sponsor in these untrusted passes, or else the first sponsor. Returns null if that sponsor has
- * not signed. Checks at most one signature.
+ * Returns the last known sponsor in these untrusted read credentials, or else the first sponsor. Returns null if that
+ * sponsor has not signed. Checks at most one signature.
  */
 export function findVerifiedSponsor(
   { crypto, chainId }: { readonly crypto: Crypto; readonly chainId: Hash },

@@ -29,7 +29,7 @@
 //   7. If `step` throws, stop the process: an invariant is broken, and continuing could break agreement. A single
 //      faulty peer cannot make `step` throw.
 //
-// Example: a PBFT backup receives a valid proposal. The Ready has the block in `records`, and a prepare in `pledges`.
+// Example: a PBFT follower receives a valid proposal. The Ready has the block in `records`, and a prepare in `pledges`.
 // The caller writes both, signs and sends the prepare, and passes it to a later step as `own`. If the process crashes
 // before the writes are durable, no peer has seen the vote, so the replica has nothing to contradict.
 //

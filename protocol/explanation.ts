@@ -142,7 +142,7 @@ export interface ClockView {
   readonly misdated: { readonly height: Height; readonly offMs: number } | null;
 }
 
-/** [PACE-2] A backup's delay counter of the primary. */
+/** [PACE-2] A follower's delay counter of the primary. */
 export interface PaceView {
   /**
    * The time for which the primary was late, less half of the other time,

@@ -40,8 +40,8 @@ const define = (parent: CommandUnknownOpts) =>
     )
     .argument(
       '[version]',
-      'the version that executes the next blocks, one of the `versions` that the module exports (1 for `abci`, and ' +
-        'for `evm` 2 if the settings schedule Amsterdam); to change only code or settings, give the current version; required unless you give --undo',
+      'the version that executes the next blocks, one of the `versions` that the module exports (for `abci` 2 if ' +
+        'the chain enforces `max_gas`, and for `evm` 2 if the settings schedule Amsterdam); to change only code or settings, give the current version; required unless you give --undo',
       integerParser(1, KEEPS_IDS_OFFSET / 8),
     )
     .option(

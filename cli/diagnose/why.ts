@@ -1,5 +1,5 @@
 // `synod why`: says whether users are served, and if not, names the cause and the smallest fix. In a node's folder the
-// first line is about that node's own users. This is the main file of its folder.
+// first line is about that node's users. This is the main file of its folder.
 //
 // No single node can answer that question. A node that is cut off sees all others as down, and a faulty node may lie.
 // So the command asks every member for a signed report (shared/check-health.ts), and daemon/inspect/why/ weighs the
@@ -73,7 +73,7 @@ const define = () =>
       `
 The command asks all members for signed reports, and compares them. If your key may not read, or if you give only
 HTTP addresses, a node does that for you, and the command prints that node's answer.
-In a node's folder, the first line says whether that member or observer serves its own users.
+In a node's folder, the first line says whether that member or observer serves its users.
 The codes in brackets and the JSON output are stable; docs/reference/causes.md and health.md describe them.
 The exit code is 1 if there is a fault, or if the health is unknown.
 

@@ -157,7 +157,7 @@ If you have only a plain copy of a node's directory, put the copy in place witho
 With every protocol except pbft, give --new-key: a replica that has lost its sign-state never votes with that key again.
 The backup is only read, so it may be on a read-only medium. Files that synod never writes are reported, and left out.
 If the backup has lost blocks, the command restores all others, and exits with 9.
-The backup's tokens stay on hold until \`synod node token import\`.
+The backup's tokens stay unconfirmed until \`synod node token import\`.
 
 Examples:
   $ synod restore backup/node-3 --to net/node-3
@@ -308,7 +308,7 @@ function describeTokens(config: NodeConfig, to: string, isPermissioned: boolean)
   if (held.length > 0)
     return [
       `also: run \`${command} ${commandLine`--from-backup ${held}`}\`, without every token that was revoked after the backup`,
-      "  or import a new export of another node; until then the backup's tokens are on hold, and the node is not ready",
+      "  or import a new export of another node; until then the backup's tokens are unconfirmed and refused, and the node is not ready",
     ];
   if (tokens.areLost)
     return [
@@ -434,7 +434,10 @@ const unusableLogError = (data: string, damage: string): CommandError =>
     remedy: 'Copy the backup again, or take an older one. If other nodes run, add --force: they supply the state.',
   });
 
-/** [AUTH-15] Puts the backup's tokens on hold. The mark `tokens-lost` came with the backup, if the node had tokens. */
+/**
+ * [AUTH-15] Stores the backup's tokens as unconfirmed. The mark `tokens-lost` came with the backup, if the node had
+ * tokens.
+ */
 async function holdTokens(from: string, dataDir: string): Promise<void> {
   const tokens = new TokenStore(dataDir);
   const file = join(from, HELD_TOKENS_FILE);
@@ -442,8 +445,8 @@ async function holdTokens(from: string, dataDir: string): Promise<void> {
 }
 
 /**
- * [AUTH-16] [AUTH-22] Takes the revocations of other backups, and discards the held tokens that they show as rotated.
- * Both can only refuse a token, so they count from any backup, without a check of that backup.
+ * [AUTH-16] [AUTH-22] Takes the revocations of other backups, and discards the unconfirmed tokens that they show as
+ * rotated. Both can only refuse a token, so they count from any backup, without a check of that backup.
  */
 async function applyLaterTokenChanges(from: string, history: string | undefined, dataDir: string): Promise<void> {
   const series = isNumberedBackup(from) ? listNumberedBackups(dirname(from)) : [];

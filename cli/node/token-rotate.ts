@@ -75,7 +75,7 @@ function requireRecord(tokens: TokenStore, name: string): TokenRecord {
     );
   if (tokens.readHeld().has(name))
     throw usageError(
-      `the token ${name} is on hold`,
+      `the token ${name} is unconfirmed`,
       commandLine`If it was not revoked after the backup, first run: synod node token import --from-backup ${name}`,
     );
   throw usageError(`there is no token ${name}`, LIST_REMEDY);

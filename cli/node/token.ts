@@ -126,14 +126,14 @@ Examples:
     .summary("add another node's tokens and revocations, or those of a restored backup")
     .description(
       'Add the output of `node token export` from standard input. A restored node that had tokens is not ready ' +
-        "before an import. It keeps its backup's tokens on hold, and every import without --from-backup discards " +
+        "before an import. It keeps its backup's tokens as unconfirmed, and every import without --from-backup discards " +
         'those.',
     )
     .addArgument(nodeArgument())
     .addOption(
       new Option(
         '--from-backup <names...>',
-        'after a restore, make these held tokens valid again, with their client keys; leave out every token that ' +
+        'after a restore, make these unconfirmed tokens valid again, with their client keys; leave out every token that ' +
           'was revoked after the backup; `node token list` shows the names',
       ).conflicts('none'),
     )
@@ -217,12 +217,12 @@ async function reviveHeldTokens(config: NodeConfig, names: readonly string[], ch
     throw usageError(
       `nothing is imported: ${problem}`,
       held.size === 0
-        ? 'This node has no token on hold. Import an export of another node, or create new tokens and give --none.'
+        ? 'This node has no unconfirmed token. Import an export of another node, or create new tokens and give --none.'
         : `On hold are: ${[...held.keys()].join(', ')}. Give the node's directory before --from-backup, and revoke a token that is in the way.`,
     );
 
   const rest = [...tokens.readHeld().keys()];
-  if (rest.length > 0) printNotice(`These tokens stay on hold, and are refused: ${rest.join(', ')}.`);
+  if (rest.length > 0) printNotice(`These tokens stay unconfirmed, and are refused: ${rest.join(', ')}.`);
 }
 
 function parseRoles(text: string, before: readonly AccessRole[] = []): AccessRole[] {
@@ -294,7 +294,7 @@ async function listTokens(node: string | undefined, options: Options): Promise<v
       until ?? '',
       row.clientKey ?? '',
     ];
-    if (held.includes(row)) return [toCells(`${row.name} (on hold)`, row)];
+    if (held.includes(row)) return [toCells(`${row.name} (unconfirmed)`, row)];
 
     const label = row.isExpired ? `${row.name} (expired)` : row.name;
     return [toCells(label, row), ...row.older.map((older) => toCells(`${row.name} (older)`, older))];

@@ -288,7 +288,9 @@ function soleSignerOf(epoch: EpochDocument, control: Control, height: Height): s
   return 'refused' in alone ? null : owner;
 }
 
-/** [EPO-39] Returns the reason and the remedy if this is an own change whose operator has reached the limit. */
+/**
+ * [EPO-39] Returns the reason and the remedy if this is a single-operator change whose operator has reached the limit.
+ */
 export function describeLoneLimit(epoch: EpochDocument, { body, signatures }: Control): string | null {
   const owner = epoch.members.find(({ name }) => name === soleChangedMember(body.changes));
   const { need } = signaturesNeeded(epoch);
@@ -297,7 +299,7 @@ export function describeLoneLimit(epoch: EpochDocument, { body, signatures }: Co
 
   return (
     `the operator of ${owner.name} may no longer sign alone, because the last ${countOwnEpochs(epoch)} epochs began ` +
-    `with own changes, so this change needs a quorum of ${need} operators: ${LONE_LIMIT_REMEDY}`
+    `with single-operator changes, so this change needs a quorum of ${need} operators: ${LONE_LIMIT_REMEDY}`
   );
 }
 

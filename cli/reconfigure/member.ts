@@ -176,7 +176,7 @@ Examples:
     .summary("draft a change that revokes a member's stolen replica key")
     .description(
       "Draft a change that replaces a member's replica key by one that nobody holds. The signature of the member's " +
-        'own operator is enough, unless `synod why` warns of the limit on own changes. The member then counts as ' +
+        'own operator is enough, unless `synod why` warns of the limit on single-operator changes. The member then counts as ' +
         'failed, until `synod change member rotate` gives it a new key.',
     )
     .argument('<name>', 'the name of the member')

@@ -140,7 +140,7 @@ export type ReaderOptions = OptionsOf<typeof readerCommand>;
 
 /**
  * Returns the given key, or else the client key of a permissioned network's directory.
- * [AUTH-12] In a node's directory, returns a key with that node's passes, and never asks for a passphrase.
+ * [AUTH-12] In a node's directory, returns a key with that node's read credentials, and never asks for a passphrase.
  * If there is none of these, returns a temporary key.
  */
 export async function loadReaderKey(
@@ -151,7 +151,7 @@ export async function loadReaderKey(
   return file === null ? loadNodeReaderKey(network, passphraseFile) : openKeyFile(file, passphraseFile);
 }
 
-/** Returns a key with the passes of the directory's node if it can, and otherwise a temporary key. */
+/** Returns a key with the read credentials of the directory's node if it can, and otherwise a temporary key. */
 export async function loadNodeReaderKey(
   { config, epochs }: Pick<Network, 'config' | 'epochs'>,
   passphraseFile?: string,
@@ -159,7 +159,8 @@ export async function loadNodeReaderKey(
   const written = config && readOwnReaderKey(config);
   if (written !== null || config === null || !hasEverHadIssuers(epochs)) return written ?? SecretKey.generate();
 
-  // The node has not run since its founding or its restore. The replica key can sign a pass now, if it opens.
+  // The node has not run since its founding or its restore. The replica key can sign a read credential now, if it
+  // opens.
   try {
     const passphrase = passphraseSource(passphraseFile ?? config.passphraseFile);
     const { secret } = await loadKey({ path: config.key, passphrase, rootOpensAny: true });

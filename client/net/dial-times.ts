@@ -1,5 +1,5 @@
-// The times that every kind of connection gets. They fit the worst link that SECURITY.md allows: a round trip of
-// 350 ms, and 120 ms of queue. This file also runs in a browser; dial-options.ts applies the times under Node.
+// The times that every kind of connection gets. They fit the worst link that docs/reference/progress.md allows: a round
+// trip of 350 ms, and 120 ms of queue. This file also runs in a browser; dial-options.ts applies the times under Node.
 
 /**
  * The time for TCP to connect to one address, if the host name has a further one.

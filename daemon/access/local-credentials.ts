@@ -3,7 +3,8 @@
 // The epoch names the replica key, but on an installed host that key is encrypted, and only root can read its
 // passphrase. So at each start the node writes one file into its data directory, for its own user alone:
 //   - A new reading key. This node serves that key as a named client, which a backup needs.
-//   - A pass for that key from each replica key (keys/reader-pass.ts). Other nodes accept it while this node is down.
+//   - A read credential for that key from each replica key (keys/reader-pass.ts). Other nodes accept it while this node
+//     is down.
 //   - A new token for this node's HTTP API. It dies with the process, so it is worthless to a program that takes the
 //     port while the node is down. That program may still be there when the node starts. So the file first has a
 //     void token, and gets the real one when the node holds its ports (node/services.ts).

@@ -14,8 +14,9 @@
 //
 // Nodes behind one balancer share their tokens by `export` and `import`. A revoked token never returns by itself:
 //   - A revocation leaves the file `tokens/revoked.ID`. Exports and backups carry those files, and nothing drops them.
-//   - Revocations after a backup may be lost with the old host. So a restore puts the backup's records *on hold*, in
-//     the file `tokens-held`, where no request finds them. The mark `tokens-lost` keeps the node unready.
+//   - Revocations after a backup may be lost with the old host. So a restore stores the backup's records as
+//     *unconfirmed*, in the file `tokens-held`, where no request finds them. The mark `tokens-lost` keeps the node
+//     unready.
 //   - An import ends that state, but only if its export is newer than the restore. It discards the held records.
 //   - If no other node has the tokens, the operator names those that are still valid, and `reviveHeld` takes them. Their
 //     client keys are unchanged, so their grants still apply, and no issuer must sign.
@@ -307,7 +308,7 @@ export class TokenStore {
     return { token, record };
   }
 
-  /** Revokes all tokens of a name, also if they are on hold. Returns false if there is no such name. */
+  /** Revokes all tokens of a name, also if they are unconfirmed. Returns false if there is no such name. */
   async revoke(name: string): Promise<boolean> {
     const own = this.#readFile(name);
     const record = typeof own === 'string' ? this.readHeld().get(name) : own;
@@ -346,7 +347,7 @@ export class TokenStore {
     };
   }
 
-  /** [AUTH-15] Like `export`. A node that still waits for its tokens also passes on the held ones. */
+  /** [AUTH-15] Like `export`. A node that still waits for its tokens also passes on the unconfirmed ones. */
   exportForBackup(): TokenSet {
     const own = this.export();
     return this.areLost ? { ...own, tokens: { ...Object.fromEntries(this.readHeld()), ...own.tokens } } : own;
@@ -382,13 +383,13 @@ export class TokenStore {
   }
 
   /**
-   * [AUTH-16] Makes these held tokens valid again, all or none. The others stay on hold.
+   * [AUTH-16] Makes these unconfirmed tokens valid again, all or none. The others stay unconfirmed.
    * Returns why that is refused, or null. It can be repeated.
    */
   async reviveHeld(names: readonly string[]): Promise<string | null> {
     const held = this.#readUnrevokedOfBackup();
     const unknown = names.find((name) => !held.has(name));
-    if (unknown !== undefined) return `no token named ${unknown} is on hold`;
+    if (unknown !== undefined) return `no token named ${unknown} is unconfirmed`;
 
     const tokens = Object.fromEntries([...held].filter(([name]) => names.includes(name)));
     const problem = await this.#addTokens({ tokens, revoked: [] });
@@ -425,7 +426,7 @@ export class TokenStore {
     return null;
   }
 
-  /** Returns the records that are on hold, by their names. */
+  /** Returns the records that are unconfirmed, by their names. */
   readHeld(): Map<string, TokenRecord> {
     const unrevoked = [...this.#readUnrevokedOfBackup()];
     return new Map(unrevoked.filter(([name, { clientKey }]) => this.readRecord(name)?.clientKey !== clientKey));
@@ -440,7 +441,7 @@ export class TokenStore {
     return new Map(records.filter(([name, record]) => isIntact(record) && !isRevokedBy(revoked, name, record)));
   }
 
-  /** [AUTH-15] Puts a backup's records on hold. `exported` is the text of its `exportForBackup`. */
+  /** [AUTH-15] Stores a backup's records as unconfirmed. `exported` is the text of its `exportForBackup`. */
   async hold(exported: Uint8Array): Promise<void> {
     await this.markLost();
     await writeFileAtomically(this.#pathOf('held'), exported);

@@ -65,7 +65,7 @@ export interface GatewayOptions {
   /** Called if an answer has failed (failures.ts). */
   readonly onError: OnFailure;
   readonly service?: ServiceMeter;
-  /** The keys of this node's own users, in hex. */
+  /** The keys of this node's users, in hex. */
   readonly ownKeys?: ReadonlySet<string>;
   /** This replica's own key and the guard's function for statements (keys/). */
   readonly publicKey: () => Bytes;

@@ -1,5 +1,5 @@
 // Finds out who makes an HTTP request, and begins to count the request for that caller. A caller is one of these:
-//   an own user  It holds a token of this node. Its results decide the node's status (telemetry/own-users.ts).
+//   a user      It holds a token of this node. Its results decide the node's status (telemetry/own-users.ts).
 //   a guest      It needs no token, or holds the commands' token.
 //   a browser    Either of them, when it looks at single blocks or uses the web page. That decides nothing.
 //   a stranger   It is refused, and only its refusal is noted, unless it uses the web page.

@@ -450,5 +450,5 @@ export const ready = z.object({
   ready: z.boolean(),
   height: count,
   view: count,
-  health: text.optional().describe("The health status for this node's own users. It does not change readiness."),
+  health: text.optional().describe("The health status for this node's users. It does not change readiness."),
 });

@@ -3,8 +3,8 @@
 // as no user.
 //
 // Strangers can hold all connections, and so make the call fail. They must not be able to wake an operator. So a call
-// that finds no room or no answer while the API is crowded is marked, and gives only a warning. If own users fail
-// meanwhile, their own results show the outage.
+// that finds no room or no answer while the API is crowded is marked, and gives only a warning. If the node's users
+// fail meanwhile, their own results show the outage.
 
 import { get as getPlain } from 'node:http';
 import { get as getSecure, type RequestOptions } from 'node:https';

@@ -17,7 +17,7 @@
 //   - Each peer has its own queues and limits, so no peer can take the room of another.
 //   - Frames of the next epoch are kept for that epoch, within a limit. A frame of another epoch is no offence.
 //
-// Example: of four members, three are a quorum. A backup has counted the primary's prepare and its own. Two more
+// Example: of four members, three are a quorum. A follower has counted the primary's prepare and its own. Two more
 // prepares arrive before the next turn. The first is verified and completes the quorum, and the second is dropped
 // without a check. Only at a few sampled heights does the core want all votes (engine/turnout.ts).
 

@@ -19,8 +19,8 @@
 //   - After the epoch has ended, no turn runs.
 //     `unprocessedInputs` returns the waiting bundles and frames for the next epoch.
 //
-// Example: a PBFT backup among four members. The proposal causes the first turn, which starts a write. The replica's
-// own prepare comes back, and completes no quorum, so it waits. Another backup's prepare completes the quorum, and
+// Example: a PBFT follower among four members. The proposal causes the first turn, which starts a write. The replica's
+// own prepare comes back, and completes no quorum, so it waits. Another follower's prepare completes the quorum, and
 // causes the second turn, which pledges the commit. The third commit causes the third turn, which delivers the block.
 //
 // The other files:

@@ -25,13 +25,13 @@
 // Time is measured, because a list of prices or rates for each kind of message would miss the next expensive one. A
 // peer only waits, and is never punished, because an honest member that catches up looks like one that only asks. In
 // the same way, a member that sends for many clients looks like one that makes its bundles up. So valid bundles
-// compete only with other bundles. SECURITY.md, "Limits of the resource quotas between members", says what remains
-// possible. The simulator has the queues but no time accounts, because work takes no time there.
+// compete only with other bundles. docs/reference/progress.md, "Limits of the resource quotas between members", says
+// what remains possible. The simulator has the queues but no time accounts, because work takes no time there.
 //
-// Example: with f = 1, a backup floods this busy replica with useless requests. The backup spends its credit of 250 ms,
-// and is throttled. From then on its bulk time account earns 150 ms in a second, twice what an honest peer's bulk data
-// costs beyond its price, and a part of the price of the bundles that others want ordered. Its votes use the other time
-// account, so they still count.
+// Example: with f = 1, a follower floods this busy replica with useless requests. The follower spends its credit of 250
+// ms, and is throttled. From then on its bulk time account earns 150 ms in a second, twice what an honest peer's bulk
+// data costs beyond its price, and a part of the price of the bundles that others want ordered. Its votes use the other
+// time account, so they still count.
 
 import { toHex } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
@@ -163,7 +163,7 @@ export class PeerShares {
   }
 
   /**
-   * [STALL-1] The processor time that others have imposed on this backup since the start, in ms. It has gone into the
+   * [STALL-1] The processor time that others have imposed on this follower since the start, in ms. It has gone into the
    * primary's messages, into the core's rules, which do the work that those messages leave, and into the messages of
    * peers in debt, which may be the primary's accomplices.
    */

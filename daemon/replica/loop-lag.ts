@@ -7,8 +7,8 @@
 // that stall is not reported a second time.
 //
 // *Imposed work* is subtracted from each delay: the time for the primary's messages, and for those of peers that exceed
-// their share (loop/shares.ts). Otherwise a faulty primary or its accomplice could keep the backups busy, and they would
-// excuse the primary's lateness as their own stall.
+// their share (loop/shares.ts). Otherwise a faulty primary or its accomplice could keep the followers busy, and they
+// would excuse the primary's lateness as their own stall.
 
 import { LoopDelays, RESOLUTION_MS } from '../process/event-loop-delay.ts';
 

@@ -1,10 +1,10 @@
-// The one judge of whether this node serves its own users. service-meter.ts passes their requests on, and
+// The one judge of whether this node serves its users. service-meter.ts passes their requests on, and
 // ../inspect/why/checks.ts turns the figures into the node's status.
 //
 // The rule: a node fails its user if that user cannot submit or read the log, for a cause that the node's operator must
-// repair (`mustOperatorRepair`). Own users are the holders of the node's tokens, the keys in its `clients`, and its
-// application. Only the operator makes those, so no stranger can cause an outage, or hide one. A node without tokens
-// also counts all other callers, as one user, and without the answers that a caller can bring about at will.
+// repair (`mustOperatorRepair`). The node's users are the holders of the node's tokens, the keys in its `clients`, and
+// its application. Only the operator makes those, so no stranger can cause an outage, or hide one. A node without
+// tokens also counts all other callers, as one user, and without the answers that a caller can bring about at will.
 //
 // A *streak* is the failures of one kind of request since the last success. Each user has its own streaks, so a served
 // user hides no failing one. All users also share a streak, so that many rare users are seen as early as a busy one.
@@ -66,7 +66,7 @@ export interface OwnUser {
 
 type OwnRequest = OwnUser & { readonly at: number };
 
-/** The times of the last successes of any own user: with one kind of request, and with any kind. */
+/** The times of the last successes of any of its users: with one kind of request, and with any kind. */
 type OtherSuccesses = readonly [ofKind: number, ofAnyKind: number];
 
 interface Streak {

@@ -122,7 +122,7 @@ export const seriesTable = {
   synod_member_info: { type: 'gauge', help: 'Is always 1. The label gives the name of this node.', labels: ['member'] },
   synod_service: {
     type: 'gauge',
-    help: "Is 1 for the code that describes what this node's own users get, and 0 for the other codes.",
+    help: "Is 1 for the code that describes what this node's users get, and 0 for the other codes.",
     labels: ['code'],
   },
   synod_check_failing: {

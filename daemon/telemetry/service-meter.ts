@@ -1,7 +1,7 @@
 // Measures the requests of one node's users. The client API, the HTTP API and the application's own submitter call
 // `beginRequest` when a request arrives, and give its result when the answer is known.
 //
-// The meter judges nobody: it passes the requests of the node's own users to own-users.ts. It keeps the metrics, the
+// The meter judges nobody: it passes the requests of the node's users to own-users.ts. It keeps the metrics, the
 // usual time of each kind of request, and the node's *activity*, which is the time of the last success and the refusals
 // since then (inspect/why/activity.ts).
 

@@ -12,7 +12,7 @@ import { type Connection, closeCode } from './connection.ts';
 export interface ClientSocket {
   /** The key that the client has proved, 32 bytes. */
   readonly clientKey: Bytes;
-  /** [AUTH-12] The key whose right to read the client has: `clientKey`, or the sponsor of its pass. */
+  /** [AUTH-12] The key whose right to read the client has: `clientKey`, or the sponsor of its read credential. */
   readonly readsAs: Bytes;
   /** [WIRE-51] False if another host may have relayed that proof, and may replay the client's frames. */
   readonly isBound: boolean;

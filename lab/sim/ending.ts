@@ -2,7 +2,7 @@
 // because a sick member never recovers, and the chain must be quiet at the end:
 //
 //   1. Users who stay with one node must not starve.                         trials/sticky.ts
-//   2. Under PBFT, faulty backups break no bound.                            trials/backups.ts
+//   2. Under PBFT, faulty followers break no bound.                            trials/backups.ts
 //   3. In some PBFT runs, the lanes lose at will, and a change gets through. trials/lossy-lanes.ts
 //   4. In some runs, one member becomes sick for ever.                       trials/sticky.ts
 //   5. After one more fault, each node serves a user on a quiet chain.       trials/sticky.ts

@@ -191,7 +191,7 @@ function drawInsiders(seed: number, swarm: Swarm & { hasOperators: boolean }, ot
   const { n, f } = swarm;
   if (!random.chance(INSIDER_SHARE) || f === 0) return [];
 
-  // Member 0 leads first, and a primary can lie more than a backup.
+  // Member 0 leads first, and a primary can lie more than a follower.
   const shuffled = random.shuffled(Array.from({ length: n }, (_, id) => id));
   const candidates = new Set([...brokenForEver(others, n), ...(random.chance(0.5) ? [0] : []), ...shuffled]);
   const insiders = [...candidates].slice(0, f).slice(-random.between(1, f));

@@ -409,7 +409,7 @@ class Simulation {
     this.#withClients('victim', NEWCOMER, () => checkLostTails(cluster, healed, random, this.#faulty));
   }
 
-  /** Adds one more faulty member, if the network tolerates one: a slow primary, or a backup that does not vote. */
+  /** Adds one more faulty member, if the network tolerates one: a slow primary, or a follower that does not vote. */
   #tryPrimaryOrTurnout(): void {
     const cluster = this.#cluster;
     const { members } = this.#changes;

@@ -13,7 +13,7 @@
 // Invariants:
 //   - A member signs only states that descend from all its marks. A hash does not show descent, so the application
 //     stops at the height of each mark, and goes on only if its hash is the mark's. Only a snapshot skips marks,
-//     on the signatures of f+1 members. SECURITY.md names that limit.
+//     on the signatures of f+1 members. docs/applications/security.md names that limit.
 //   - A signed mark ends only if a certified state of at least its height replaces it, or if an epoch revokes it.
 //     In the first case the signed state is an ancestor of the certified one, or can never get a quorum.
 //   - A key whose record may be incomplete is in doubt, and signs nothing. The doubt ends when the other members have

@@ -10,7 +10,7 @@ import { asHeight, type Height } from './types.ts';
 export const WINDOW_MAX = 64;
 
 /**
- * Blocks that a backup accepts above its decided one: the most that a primary proposes. So one commit certificate
+ * Blocks that a follower accepts above its decided one: the most that a primary proposes. So one commit certificate
  * decides no more blocks than the headers of a proof can link (LINKS_MAX).
  */
 export const ACCEPTED_MAX = WINDOW_MAX;
@@ -34,7 +34,7 @@ export const horizonAbove = (height: Height, { window }: { readonly window: numb
 
 /**
  * [PBFT-PP-7] Checkpoint intervals above the last stable checkpoint in which a primary proposes;
- * a backup may know of it a little later.
+ * a follower may know of it a little later.
  */
 export const PROPOSED_INTERVALS = 4;
 export const ACCEPTED_INTERVALS = PROPOSED_INTERVALS + 1;

@@ -38,7 +38,7 @@ export interface SignedBundle extends Bundle {
 
 /**
  * [SES-2] [SES-12] True if no block above this one may hold the bundle.
- * The parent's time decides, as for a grant. So every replica gives the same answer, and no clock can make a backup
+ * The parent's time decides, as for a grant. So every replica gives the same answer, and no clock can make a follower
  * wait for a bundle that its primary must leave out.
  */
 export const hasExpired = (

@@ -207,8 +207,9 @@ export function leaderlessReplicas({ now, self, peers, parameters, epoch }: Cras
 export const isMajorityLeaderless = (s: CrashState): boolean => leaderlessReplicas(s).length >= s.quorums.quorum;
 
 /**
- * [CFT-E-1] Returns this replica's rank in an epoch in which it knows no leader yet. After an own change, the proposer of
- * the last block comes first. Otherwise one operator could make all wait for a failed member 0 again and again.
+ * [CFT-E-1] Returns this replica's rank in an epoch in which it knows no leader yet. After a single-operator change,
+ * the proposer of the last block comes first. Otherwise one operator could make all wait for a failed member 0 again
+ * and again.
  */
 export function firstRankOf({ self, members, chainState }: CrashState): number {
   const first = chainState.document.ownChanges === undefined ? 0 : chainState.head.header.proposer;

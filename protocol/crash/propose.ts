@@ -65,8 +65,8 @@ export function pickBundles(s: CrashState): SignedBundle[] {
 }
 
 /**
- * [CFT-V-5] Leaves the changes out of the first block after an own change, if other bundles wait. A change pushes all
- * other bundles out of its block (EPO-8), so one operator's changes in a row would starve the users.
+ * [CFT-V-5] Leaves the changes out of the first block after a single-operator change, if other bundles wait. A change
+ * pushes all other bundles out of its block (EPO-8), so one operator's changes in a row would starve the users.
  */
 function postponeChanges({ chainState, chain }: CrashState, bundles: SignedBundle[]): SignedBundle[] {
   const { ownChanges, start } = chainState.document;

@@ -14,7 +14,7 @@
 //   - With rising serials, a revocation needs no lasting record. Gaps are allowed, so an offline issuer can use its
 //     clock. Such an issuer hears of no epoch change, so its signatures count for as long as it stays. Only a recovery
 //     can lose serials, and so only a recovery voids those signatures.
-//   - The parent block decides, because the mempool knows the parent. So a primary and its backups agree on what is
+//   - The parent block decides, because the mempool knows the parent. So a primary and its followers agree on what is
 //     owed.
 //   - The lists are in chunk 0, because a new chunk would change the state digest of every open chain. Every checkpoint
 //     writes all lists, at most 585 KiB.

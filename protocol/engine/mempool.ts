@@ -67,7 +67,7 @@ const digestKey = (digest: Hash): Hex => toHex(digest) as Hex; // toHex of 32 by
 
 /**
  * [GRANT-7] Returns why the grants forbid the bundle, if they do so both at the head and after the accepted blocks. A
- * backup may decide a grant before the primary does, so the primary must not refuse a client that its accepted blocks
+ * follower may decide a grant before the primary does, so the primary must not refuse a client that its accepted blocks
  * allow.
  */
 const grantProblem = (chainState: ReadonlyChainState, chain: readonly Extension[], bundle: SignedBundle) =>

@@ -5,8 +5,8 @@
 // document and the control transaction (successor.ts). Every header of the epoch contains its hash, as `memberSetHash`,
 // so replicas with different documents cannot decide a block together.
 //
-// The optional fields follow the ten fixed ones, in the order issuers, application, skips, own changes. An absent
-// field takes no bytes, so the decoder recognises each by its type.
+// The optional fields follow the ten fixed ones, in the order issuers, application, skips, single-operator changes. An
+// absent field takes no bytes, so the decoder recognises each by its type.
 
 import { type Bytes, concat } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';
@@ -58,10 +58,16 @@ export interface EpochDocument extends EpochSettings {
   readonly hash: Hash;
 }
 
-/** The own changes since the last agreed epoch. Each has replaced only the replica key or the address of one member. */
+/**
+ * The single-operator changes since the last agreed epoch. Each has replaced only the replica key or the address of one
+ * member.
+ */
 export interface OwnChanges {
   readonly agreed: Pick<EpochDocument, 'epoch' | 'hash'>;
-  /** By replica id: the epoch that the member's last own change began, or the agreed epoch if there was none. */
+  /**
+   * By replica id: the epoch that the member's last single-operator change began, or the agreed epoch if there was
+   * none.
+   */
   readonly changedIn: readonly Epoch[];
 }
 
@@ -74,7 +80,7 @@ export const primaryOfView = (
   view: number,
 ): ReplicaId => asReplicaId((firstPrimary + view) % members.length);
 
-/** [EPO-33] Returns the last agreed epoch: the latest one, up to this one, that no own change began. */
+/** [EPO-33] Returns the last agreed epoch: the latest one, up to this one, that no single-operator change began. */
 export const lastAgreedEpoch = (document: EpochDocument): OwnChanges['agreed'] =>
   document.ownChanges?.agreed ?? document;
 

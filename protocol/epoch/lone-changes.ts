@@ -1,4 +1,5 @@
-// Limits the lone changes: the own changes that a member's operator signs without the operators that the policy needs.
+// Limits the lone changes: the single-operator changes that a member's operator signs without the operators that the
+// policy needs.
 //
 // The problem. An operator must be able to revoke its stolen replica key at once, so it may end an epoch alone. But
 // each epoch adds its proof to every later receipt, permanently. Rules 5 only make an operator wait for one checkpoint
@@ -7,7 +8,8 @@
 // From rules 6 on, these limits replace that wait (EPO-39):
 //   - A lone change has at most two entries, which is enough for a key and an address. The format bounds everything
 //     else: it has one encoding, no free field, and signatures only of operators and of new keys.
-//   - Each member's first own change since the last agreed epoch is always allowed. No other operator can use it up.
+//   - Each member's first single-operator change since the last agreed epoch is always allowed. No other operator can
+//     use it up.
 //   - A further lone change is allowed only while fewer than 16 epochs have begun since the last agreed one.
 //
 // So n operators add at most n + 16 small epochs between two agreed ones. The count needs no new field, because the
@@ -34,15 +36,17 @@ import { type EpochDocument, lastAgreedEpoch, signaturesNeeded } from './documen
 
 /** The first rules that limit the number and the size of lone changes. */
 export const LONE_LIMITS_RULES = 6;
-/** After this many epochs since the last agreed one, only a member's first own change may be a lone change. */
+/**
+ * After this many epochs since the last agreed one, only a member's first single-operator change may be a lone change.
+ */
 export const OWN_EPOCHS_MAX = 16;
 /** The most entries in a lone change's list of changes. */
 export const LONE_ENTRIES_MAX = 2;
 
-/** Returns the number of epochs that own changes have begun since the last agreed epoch. */
+/** Returns the number of epochs that single-operator changes have begun since the last agreed epoch. */
 export const countOwnEpochs = (epoch: EpochDocument): number => epoch.epoch - lastAgreedEpoch(epoch).epoch;
 
-/** True if this member has had an own change since the last agreed epoch. */
+/** True if this member has had a single-operator change since the last agreed epoch. */
 export const hasOwnChange = (epoch: EpochDocument, { id }: Member): boolean =>
   (epoch.ownChanges?.changedIn[id] ?? 0) > lastAgreedEpoch(epoch).epoch;
 
@@ -51,8 +55,8 @@ export const hasReachedLoneLimit = (epoch: EpochDocument, member: Member): boole
   epoch.rules >= LONE_LIMITS_RULES && hasOwnChange(epoch, member) && countOwnEpochs(epoch) >= OWN_EPOCHS_MAX;
 
 /**
- * [EPO-3] [EPO-39] Returns null if the operator of `owner` may make this own change alone, and otherwise a refusal.
- * If `height` is null, the wait of rules 5 is not checked.
+ * [EPO-3] [EPO-39] Returns null if the operator of `owner` may make this single-operator change alone, and otherwise a
+ * refusal. If `height` is null, the wait of rules 5 is not checked.
  */
 export function checkLoneChange(
   epoch: EpochDocument,
@@ -76,6 +80,6 @@ export function checkLoneChange(
   if (changes.length > LONE_ENTRIES_MAX)
     return refuse('control-unauthorised', `for more than ${LONE_ENTRIES_MAX} entries`);
   if (hasReachedLoneLimit(epoch, owner))
-    return refuse('control-unauthorised', `after ${OWN_EPOCHS_MAX} own changes in a row`);
+    return refuse('control-unauthorised', `after ${OWN_EPOCHS_MAX} single-operator changes in a row`);
   return null;
 }

@@ -17,11 +17,11 @@
 // and the verifiers take the next epoch only from that function (BLK-12).
 //
 // There are two special cases:
-//   own change  One operator alone may change its own member's replica key or address. Such a change does not void the
-//               signatures that others are collecting, or one operator could block every change (EPO-34).
-//               lone-changes.ts limits how often an operator may do so.
-//   recovery    If too many members are lost to order anything, a quorum of operators ends the epoch outside the log
-//               (`judgeRecovery`). Check 5 is relaxed, and every node must be told to accept the result.
+//   - A single-operator change. One operator alone may change its own member's replica key or address. Such a change
+//     does not void the signatures that others are collecting, or one operator could block every change (EPO-34).
+//     lone-changes.ts limits how often an operator may do so.
+//   - A recovery. If too many members are lost to order anything, a quorum of operators ends the epoch outside the log
+//     (`judgeRecovery`). Check 5 is relaxed, and every node must be told to accept the result.
 //
 // Example: epoch 2 has four members, and three of their operators sign `add-member` for a fifth, whose key signs too.
 // The transaction is decided in block 500. Epoch 3 has five members, starts from block 500, and decides block 501.
@@ -274,8 +274,8 @@ const hasChangedSince = ({ ownChanges }: EpochDocument, { id }: Member, since: E
   (ownChanges?.changedIn[id] ?? 0) > since;
 
 /**
- * [EPO-33] Returns the own changes up to the next epoch, or null if that epoch is agreed. Only the content of a change
- * counts, because anybody can remove signatures from a transaction.
+ * [EPO-33] Returns the single-operator changes up to the next epoch, or null if that epoch is agreed. Only the content
+ * of a change counts, because anybody can remove signatures from a transaction.
  */
 function ownChangesAfter(epoch: EpochDocument, { changes }: Pick<ControlBody, 'changes'>): OwnChanges | null {
   const owner = soleChangedMember(changes);

@@ -7,7 +7,7 @@
 //   - a view-change with its sender's other view-change for that view, and with the sender's commits;
 //   - a new-view with the one that opened the view here.
 //
-// A faulty primary can send each backup only one of its two proposals. So if a member votes for another block, this
+// A faulty primary can send each follower only one of its two proposals. So if a member votes for another block, this
 // replica shows it the primary's signature (ACC-5). An honest voter holds the other signature, and completes the proof.
 // A replica with two conflicting votes sends them to the other members (ACC-6).
 //

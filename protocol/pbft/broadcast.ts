@@ -136,7 +136,7 @@ export function broadcastOwnBatches(s: PbftState): void {
 /** [LANE-11] True if the batch has had its turn. Any copy of it then counts as a relay, and nothing confirms it. */
 const isBatchRetired = (s: PbftState, owner: ReplicaId, name: BatchName): boolean => laneOf(s, owner).retired.has(name);
 
-/** [LANE-2] True if a relay may enter its lane. The backups may time a passed batch, so the primary must have it. */
+/** [LANE-2] True if a relay may enter its lane. The followers may time a passed batch, so the primary must have it. */
 function hasLaneRoomForRelay(s: PbftState, owner: ReplicaId, { passers }: BatchReports): boolean {
   const hasHonestPasser = passers.size > s.quorums.f;
   return laneUsageOf(s, batchesOf(s, owner)).filled < (hasHonestPasser ? LANE_SHARES.passed : LANE_SHARES.wanted);

@@ -1,4 +1,4 @@
-// The two ways in which a block joins the accepted chain in the normal case: a backup accepts a proposal, or the
+// The two ways in which a block joins the accepted chain in the normal case: a follower accepts a proposal, or the
 // primary builds one. Both validate the block against the chain state here, so their callers need not be right about
 // its content. voting.ts then appends the block, and votes for it.
 

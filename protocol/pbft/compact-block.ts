@@ -1,32 +1,33 @@
-// A backup's side of a compact block: a proposal that only names its bundles (LANE-7, LANE-10). The bundles
+// A follower's side of a compact block: a proposal that only names its bundles (LANE-7, LANE-10). The bundles
 // have usually arrived before, in the batches of lanes.ts. T is the view timeout.
 //
-// The backup rebuilds the block, checks it against the signed header, and then treats it as any pre-prepare. It votes
+// The follower rebuilds the block, checks it against the signed header, and then treats it as any pre-prepare. It votes
 // only for a whole block, so no rule of agreement depends on this file.
 //
 // A faulty primary could leave honest members behind in two ways:
-//   - It could order batches that they lack, faster than the relays flow. So a backup accepts only twice the credit of
-//     a lane, unless an honest member has passed the batches.
-//   - It could keep its compact blocks from them, and whole blocks would cost too much. So a backup that sees only the
-//     votes says so, and the other backups then relay the compact blocks. They also do so after that primary's view has
-//     ended.
+//   - It could order batches that they lack, faster than the relays flow. So a follower accepts only twice the credit
+//     of a lane, unless an honest member has passed the batches.
+//   - It could keep its compact blocks from them, and whole blocks would cost too much. So a follower that sees only
+//     the votes says so, and the other followers then relay the compact blocks. They also do so after that primary's
+//     view has ended.
 //
-// An honest primary can exceed the credit too. After a long outage, it may see a batch as settled that the backups have
-// dropped with its reports. If more than f views have failed in a row, one of them had an honest primary. The credit
-// then only delays a block: after T, the backup accepts the block as if it had come with its bundles, and charges the
-// primary. Faulty primaries alone cannot make so many views fail, so they cannot use this to leave a member behind.
+// An honest primary can exceed the credit too. After a long outage, it may see a batch as settled that the followers
+// have dropped with its reports. If more than f views have failed in a row, one of them had an honest primary. The
+// credit then only delays a block: after T, the follower accepts the block as if it had come with its bundles, and
+// charges the primary. Faulty primaries alone cannot make so many views fail, so they cannot use this to leave a member
+// behind.
 //
 // The signature covers only the header, so a compact block can be altered on its way. A wrong compact block is dropped
 // without blame, and does not keep out that of another peer.
 //
 // Even an honest primary's own copy can fail to match, because a faulty member can give two batches one name. The
-// backup then fetches the whole block from the primary (LANE-12). A faulty primary can cause that too, so it gets
+// follower then fetches the whole block from the primary (LANE-12). A faulty primary can cause that too, so it gets
 // nothing from it: one small request goes to that primary alone, and the answer is limited like any proposal. Beyond
 // the credit, a view has room only for the bundles of one batch, which is all that one collision can hide. A small block
 // that is late for any other reason is fetched in the same way, as a fallback for unknown faults of the lanes.
 //
-// A faulty primary can also leave many blocks waiting for good. If each step tried them all, the backups would have no
-// time left to judge that primary. So a block is tried when its last batch has come, and again only when the chain
+// A faulty primary can also leave many blocks waiting for good. If each step tried them all, the followers would have
+// no time left to judge that primary. So a block is tried when its last batch has come, and again only when the chain
 // waits for it (LANE-15). waiting-blocks.ts has the store.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
@@ -67,7 +68,7 @@ const AWAITED_TIMEOUTS = 2;
 const BEYOND_CREDIT_TIMEOUTS = 1;
 /** [LANE-4] The primary's own copy of a compact block may arrive this many T after a relayed one. */
 const PRIMARY_COPY_TIMEOUTS = 3 / 4;
-/** [LANE-10] A backup asks for relayed compact blocks for this many T. */
+/** [LANE-10] A follower asks for relayed compact blocks for this many T. */
 const LACKING_TIMEOUTS = 20;
 /** [LANE-12] The room for fetched blocks returns within this many T. */
 const FETCH_REFILL_TIMEOUTS = 60;
@@ -351,7 +352,7 @@ export function requestDataOfWaitingBlocks(s: PbftState): void {
       if (from !== primary || !isHoldingUpChain) continue;
       requestMissingBatches(s, signed.message.batches, from, s.now);
 
-      // The primary can send a block of this size to all backups in about T.
+      // The primary can send a block of this size to all followers in about T.
       if (signed.message.header.payloadBytes <= laneCreditBytes(s)) requestFullBlock(s, signed);
     }
   }

@@ -21,9 +21,9 @@
 // Settling takes two more message delays. So each lane has a *credit*: a few bytes that are ordered at once. A light
 // load stays within the credit, and a receipt takes four delays.
 //
-// The first settled batches of each lane are *due*, and every backup times them (suspicion.ts). If one honest backup
-// sees a batch settled, f+1 honest members have passed it, and so the primary soon sees it settled too. So a censored
-// member need not complain, and a liar cannot make an honest primary late.
+// The first settled batches of each lane are *due*, and every follower times them (suspicion.ts). If one honest
+// follower sees a batch settled, f+1 honest members have passed it, and so the primary soon sees it settled too. So a
+// censored member need not complain, and a liar cannot make an honest primary late.
 //
 // A signature shows who made a batch, but not when. A faulty primary can name an old batch in a proposal, and relay it.
 // In a lane that batch would take room, and would settle ahead of the due batches. So a relay is *unconfirmed* until
@@ -33,7 +33,7 @@
 // primary from a slow lane.
 //
 // Invariants:
-//   - Agreement does not depend on lanes, because a backup votes only for a block whose bundles it has.
+//   - Agreement does not depend on lanes, because a follower votes only for a block whose bundles it has.
 //   - A batch bears its owner's signature, also as a relay. Only the batches that the owner has sent directly take the
 //     owner's room. So a member can fill only its own lane.
 //   - A batch is due at a replica only once, unless that replica restarts or has since retired thousands of others.
@@ -44,7 +44,7 @@
 // node-0 and node-1 hold the batch, and wants it. They relay it, and pass it. Only then does the primary propose it.
 //
 // This file has the store and the clock. broadcast.ts has the reports and relays, propose.ts the primary's choice, and
-// compact-block.ts the backup's check. lanes-state.ts has the data, and the stages of a batch.
+// compact-block.ts the follower's check. lanes-state.ts has the data, and the stages of a batch.
 
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { LayoutWriter } from '../base/layout.ts';
@@ -82,7 +82,7 @@ const UNCONFIRMED_SHARES = 2;
 const RETIRED_MAX = 8_192;
 /**
  * [LANE-11] In T: for how long a report of a missing batch helps to confirm it, and to settle it. The second time is
- * shorter, so that the primary can still confirm a batch that has settled at a backup.
+ * shorter, so that the primary can still confirm a batch that has settled at a follower.
  */
 const FRESH_TIMEOUTS = { confirms: 20, settles: 10 } as const;
 /** [LANE-6] A lane that has held up a block has no credit for this many times f times the block's wait, up to 120 T. */
@@ -288,7 +288,7 @@ export function releaseProposedBatch(s: PbftState, batch: HeldBatch): void {
   }
 
   batch.orderedAt = null;
-  // A dropped batch gives its credit back. The primary must not drop it before the backups, which got it later.
+  // A dropped batch gives its credit back. The primary must not drop it before the followers, which got it later.
   if (batch.isOnCredit) batch.at = s.now;
 }
 
@@ -488,7 +488,7 @@ function isBatchExpired(s: PbftState, batch: HeldBatch): boolean {
 function isBatchInTransit(s: PbftState, batch: HeldBatch): boolean {
   const { name, openBundles, flight } = batch;
 
-  // After a partition, the backups still need the batches of this primary's open proposals.
+  // After a partition, the followers still need the batches of this primary's open proposals.
   const isInOwnProposal = s.view.leading && batch.orderedAt !== null && openBundles.size > 0;
   if (isInOwnProposal || s.paths.missingAcks.has(flight)) return true;
 

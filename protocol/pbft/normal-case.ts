@@ -1,7 +1,7 @@
 // The normal case of PBFT: pre-prepare, prepare, commit. This is Castro and Liskov, OSDI 1999, section 4.2, over
 // chained blocks. pbft.ts gives the overview, and propose.ts has the primary's part.
 //
-//   1. Pre-prepare. The primary proposes a block. A backup accepts the block if it is valid and extends the last
+//   1. Pre-prepare. The primary proposes a block. A follower accepts the block if it is valid and extends the last
 //      accepted block, and sends a prepare. The signature on the proposal counts as the primary's prepare.
 //   2. Prepare. With a quorum of prepares the block is *prepared*: no other block can be prepared at this height in
 //      this view. The replica stores that certificate as its lock, and sends a commit.
@@ -103,7 +103,7 @@ function isFirstChangeOfView({ view }: PbftState, block: Block): boolean {
 
 /**
  * [LANE-7] Buffers a compact block until its batches are here. Its signature counts as the primary's prepare at once.
- * @param from the peer that has sent this copy: the signer itself, or a backup that relays it
+ * @param from the peer that has sent this copy: the signer itself, or a follower that relays it
  */
 export function onCompactBlock(s: PbftState, signed: Verified<CompactBlock>, from: ReplicaId): void {
   const { message, sender } = signed;
@@ -242,7 +242,7 @@ export function acceptProposals(s: PbftState): void {
 
     if (block === undefined || s.view.mode !== 'active' || s.chain.length >= ACCEPTED_MAX) return; // PBFT-B-2
 
-    // A backup's high water mark is one interval above the primary's, because the primary may see a stable checkpoint
+    // A follower's high water mark is one interval above the primary's, because the primary may see a stable checkpoint
     // first (PBFT-PP-7).
     if (height > s.checkpoints.anchorHeight + ACCEPTED_INTERVALS * s.parameters.checkpointInterval) return;
     if (blockTimeErrorMs(s, block) !== 0) return;

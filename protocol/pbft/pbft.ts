@@ -8,7 +8,7 @@
 //
 // THE PROTOCOL
 //
-// Time is divided into views. In each view one replica, the primary, proposes blocks, and the others are backups.
+// Time is divided into views. In each view one replica, the primary, proposes blocks, and the others are followers.
 // Several blocks may be undecided at once, and each goes through these states:
 //
 //   proposed ──valid──▶ accepted ──quorum of prepares──▶ prepared ──quorum of commits──▶ decided
@@ -162,7 +162,7 @@ export class Pbft extends Shell implements Core {
     inheritSuspicion(s, previous.s);
     inheritPlacement(s, previous.s);
 
-    // After an own change the members are the same, so the lanes and their clocks go on (EPO-15).
+    // After a single-operator change the members are the same, so the lanes and their clocks go on (EPO-15).
     if (s.chainState.document.ownChanges === undefined) return;
     Object.assign(s, { lanes: previous.s.lanes, probed: previous.s.probed, turnout: previous.s.turnout });
     dropOutdatedBatches(s, previous.s.chainState.document);
@@ -213,7 +213,7 @@ export class Pbft extends Shell implements Core {
   }
 
   protected override receiveMessage(signed: Verified<ReplicaMessage>, via?: ReplicaId): void {
-    // [EPO-13] Lanes outlast an own change, so a report counts in any epoch.
+    // [EPO-13] Lanes outlast a single-operator change, so a report counts in any epoch.
     if (signed.kind === 'status' && signed.message.report !== undefined && signed.sender !== this.s.self)
       onLaneReport(this.s, signed.sender, signed.message.epoch, signed.message.report);
     if (signed.kind === 'block-data') onFetchedProposal(this.s, signed);

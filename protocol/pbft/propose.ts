@@ -226,7 +226,7 @@ function selectBundlesForBlock(s: PbftState): BundleSelection {
     const digest = hexOf(bundle.digest);
     if (problem === 'block-control') s.view.refused.add(digest);
 
-    // Only the copy in this batch waits: the bundle may be valid in a later batch, and the backups then time it.
+    // Only the copy in this batch waits: the bundle may be valid in a later batch, and the followers then time it.
     // A chosen bundle never waits, because this block may not leave yet.
     const { refusedByBatch } = s.view;
     const mustWait = count > RETRIES_MAX && !chosenDigests.has(digest);

@@ -185,7 +185,7 @@ export function onStanding(s: PbftState, signed: Verified<StandingMessage>): voi
   const { quarantine } = s;
   const { message, sender } = signed;
 
-  // Outside a quarantine, the answer brings a commit certificate that this backup has missed (PBFT-HB-3).
+  // Outside a quarantine, the answer brings a commit certificate that this follower has missed (PBFT-HB-3).
   if (message.commit !== null && quarantine === null) recordCommitCertificate(s, message.commit);
 
   if (quarantine === null || quarantine.terms !== null || !equalBytes(message.nonce, quarantine.nonce)) return;

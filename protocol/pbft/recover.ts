@@ -5,7 +5,7 @@
 // The replica restores its decided blocks, its lock, its view, and the chain that it had accepted in that view. It then
 // continues according to what it was doing:
 //
-//   voting as a backup                     pledges its prepares for the same blocks again
+//   voting as a follower                     pledges its prepares for the same blocks again
 //   asking for a view                      pledges the same view-change again, byte for byte
 //   leading a view                         asks for the next view, because its last proposals may not be on disk
 //   in a view that only the guard knows    repeats the guard's view-change if there is one, or asks for the next view

@@ -26,7 +26,7 @@ export class Suspicion {
    */
   waitingSince: Millis | null = null;
   readmitAt = 0;
-  /** [PBFT-VC-6] When any backup last suspected the current primary, as far as this replica knows. */
+  /** [PBFT-VC-6] When any follower last suspected the current primary, as far as this replica knows. */
   suspectedAt: Millis | null = null;
 
   constructor(now: Millis) {

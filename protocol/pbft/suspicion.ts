@@ -8,8 +8,8 @@
 //   content ──own reason, or f+1 peers suspect──▶ suspecting ──a quorum suspects──▶ asking for the next view
 //
 // A replica that hears f+1 suspicions joins them, because one is honest. If a quorum suspects, f+1 honest replicas do,
-// so all others join and leave too. So faulty backups can neither end a view, nor lure a replica out of it alone. This
-// is Bracha's amplification, as in Prime (Amir et al., IEEE TDSC 2011, section 4.2.3).
+// so all others join and leave too. So faulty followers can neither end a view, nor lure a replica out of it alone.
+// This is Bracha's amplification, as in Prime (Amir et al., IEEE TDSC 2011, section 4.2.3).
 //
 // A replica's own reasons are mainly these: the primary is silent, decides nothing, does not open its view, or is late
 // too often. A primary is *late* while something has waited for longer than the *allowance*. That is either an
@@ -18,9 +18,9 @@
 // replica suspects the primary. So no batch waits longer than the allowance plus that limit, and a primary is on time
 // for two thirds of its view.
 //
-// The allowance follows from the round trips to the other backups, and from this replica's own processor. The primary
-// can at most make it follow a farther backup. The delay counter belongs to the primary and not to the epoch, so a new
-// epoch does not clear it. A replica counts neither its own stalls, nor time in which it sees no quorum.
+// The allowance follows from the round trips to the other followers, and from this replica's own processor. The primary
+// can at most make it follow a farther follower. The delay counter belongs to the primary and not to the epoch, so a
+// new epoch does not clear it. A replica counts neither its own stalls, nor time in which it sees no quorum.
 //
 // A timeout alone cannot stop a primary that meets it and orders almost nothing: T must tolerate the slowest honest
 // moment, and the attacker stays just below T. Round trips grow with distance, as an honest primary's delay does. The
@@ -98,7 +98,7 @@ export const newViewTransferMs = (s: PbftState): number =>
   (s.peers.size * s.quorums.quorum * 2 * certificateBytesMax(s.quorums.quorum)) / minUplinkRate(s);
 
 /**
- * [PACE-1] Returns the round trip by which the primary is judged, in ms. The primary's own does not count. A backup
+ * [PACE-1] Returns the round trip by which the primary is judged, in ms. The primary's own does not count. A follower
  * beyond the nearest quorum counts only as far as votes take that long, which they do if near members withhold theirs.
  */
 function referenceRoundTripMs(s: PbftState): number {
@@ -183,7 +183,7 @@ function findPrimaryFault(s: PbftState): string | null {
   if (standstillMs <= timeout + suspicion.allowedMs) return null;
 
   // An allowance that depositions have raised already covers the relays. Both together would take 7 T, and a standstill
-  // must end within 6 T for each primary (SECURITY.md).
+  // must end within 6 T for each primary (docs/reference/progress.md).
   const relayedMs = timeout + measuredDelayAllowanceMs(s) + RELAY_TIMEOUTS * s.parameters.viewTimeoutMs;
   const awaitsRelays =
     [...view.compactBlocks.values()].some(({ copies, fetching }) => [fetching, ...copies.values()].some(Boolean)) ||
@@ -218,7 +218,7 @@ export function countSuspectingPeers(s: PbftState, except?: ReplicaId): number {
   return count;
 }
 
-/** [PBFT-VC-6] Notes the time if any backup suspects the primary now. This replica may be that backup. */
+/** [PBFT-VC-6] Notes the time if any follower suspects the primary now. This replica may be that follower. */
 function noteBackupSuspicion(s: PbftState, primary: ReplicaId): void {
   const isSuspected = (s.view.suspected !== null && s.self !== primary) || countSuspectingPeers(s, primary) > 0;
   if (isSuspected) s.suspicion.suspectedAt = s.now;
@@ -287,7 +287,7 @@ export function recordViewEnd(s: PbftState): void {
     suspicion.deposed.set(primary, now);
   } else if (wasSuspected && !isPrimaryMoving(s)) {
     // A faulty member may tell only a few others that it needs a later view, and only the primary that it suspects.
-    // The primary then gives its view up while the others see few suspicions or none. But an honest backup has just
+    // The primary then gives its view up while the others see few suspicions or none. But an honest follower has just
     // suspected, so one recent suspicion makes a view change count against the rate limit for readmissions.
     suspicion.readmitAt = now + READMISSION.gapTimeouts * s.parameters.viewTimeoutMs;
     suspicion.isSkippingDeposed = true;

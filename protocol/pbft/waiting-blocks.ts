@@ -1,4 +1,4 @@
-// The store of the compact blocks that a backup cannot rebuild yet (LANE-7). compact-block.ts has the rules for them.
+// The store of the compact blocks that a follower cannot rebuild yet (LANE-7). compact-block.ts has the rules for them.
 //
 // A faulty primary can leave hundreds of such blocks here, each with thousands of names. So no step may read all those
 // names (LANE-15). A copy remembers how far its batches were found, and the view counts the names when a copy comes or

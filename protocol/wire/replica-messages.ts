@@ -51,7 +51,7 @@ export interface LaneReport {
   readonly wanted: readonly BatchName[];
   /** [PACE-6] True if the sender's uplink was full lately. */
   readonly wasFull: boolean;
-  /** [LANE-10] True if the other backups should relay the primary's compact blocks. */
+  /** [LANE-10] True if the other followers should relay the primary's compact blocks. */
   readonly lacksCompactBlocks: boolean;
   /** [PBFT-NV-5] The member that should send its new-view, or null. */
   readonly newViewFrom: ReplicaId | null;

@@ -136,13 +136,13 @@ t.test('[AUTH-15] [AUTH-16] the commands bring a token back with its client key'
 
   const { stdout } = await run('restore backups --to held --new-key');
   t.match(stdout, '`synod node token import held --from-backup old shop`');
-  t.match((await run('node token list held')).stdout, /old \(on hold\).*shop \(on hold\)/s);
+  t.match((await run('node token list held')).stdout, /old \(unconfirmed\).*shop \(unconfirmed\)/s);
   t.match(await run('node token import held'), { code: 2, stderr: /--from-backup old shop/ });
   t.match(await run('node token import held --from-backup shopp'), { code: 2, stderr: /On hold are: old, shop/ });
 
   const tokens = new TokenStore(at('held/data'));
   t.same([tokens.areLost, tokens.authenticate(shop.token)], [true, null]);
-  t.match(await run('node token import held --from-backup shop'), { code: 0, stderr: /stay on hold.*: old/ });
+  t.match(await run('node token import held --from-backup shop'), { code: 0, stderr: /stay unconfirmed.*: old/ });
   t.match([tokens.areLost, tokens.authenticate(shop.token)], [false, { clientKey: shop.clientKey }]);
   t.match(await run('node token import held --none'), { code: 0, stderr: /discarded: old/ });
 

@@ -67,7 +67,7 @@ t.test('[AUTH-22] a restore brings back a rotation, and no token that a newer ba
   await net.ok('backup', 'net/node-1', '--out', 'series/backup-000002');
 
   t.match(await run('restore series --to newest --new-key'), { code: 0, stdout: '--from-backup shop`' });
-  t.match(await rotate('shop newest', fresh), { code: 2, stderr: /on hold.*--from-backup shop/s });
+  t.match(await rotate('shop newest', fresh), { code: 2, stderr: /unconfirmed.*--from-backup shop/s });
   await run('node token import newest --from-backup shop');
   const restored = new TokenStore(at('newest/data'));
   t.strictSame([restored.check(token).status, restored.check(fresh).status], ['expired', 'valid']);
@@ -79,7 +79,7 @@ t.test('[AUTH-22] a restore brings back a rotation, and no token that a newer ba
   await run('node token revoke shop net/node-1');
   await net.ok('backup', 'net/node-1', '--out', 'series/backup-000003');
   await run('restore series/backup-000002 --to revoked --new-key');
-  t.match(await run('node token import revoked --from-backup shop'), { code: 2, stderr: /no token on hold/ });
+  t.match(await run('node token import revoked --from-backup shop'), { code: 2, stderr: /no unconfirmed token/ });
 });
 
 t.test('create prints a URL that the certificate covers, and that the node answers for', async (t) => {

@@ -1,4 +1,4 @@
-// A member and an observer fail their own users, while the network is well. Every view must say so.
+// A member and an observer fail their users, while the network is well. Every view must say so.
 // Suite: wide.
 
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-// A node's status for its own users: the real meter, checks, monitor and incidents, in virtual time.
+// A node's status for its users: the real meter, checks, monitor and incidents, in virtual time.
 
 import t from 'tap';
 import { IncidentTracker } from '../../daemon/inspect/reports/incidents.ts';
@@ -120,7 +120,7 @@ class Node {
 }
 
 for (const role of ['member', 'observer'] as const) {
-  t.test(`[WHY-31] [WHY-32] ${role}: one failing own user is an outage, which every view shows`, async (t) => {
+  t.test(`[WHY-31] [WHY-32] ${role}: one failing user is an outage, which every view shows`, async (t) => {
     const node = new Node(role);
     const fail = () => node.answer('ledger', 'not-granted');
     t.match(node.run(2, () => node.answer('ledger', SERVED)).headline, `healthy: ${node.name} is ready`);

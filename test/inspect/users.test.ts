@@ -56,7 +56,7 @@ t.test('[WHY-35] failed requests do not change the status of the network', async
   t.match(net.status(), { code: 'idle', level: 'well', headline: /`app-threw`/, ready: [true, true, true, true] });
 });
 
-t.test("a guest's slow reads do not make the network slow, and an own user's do", async (t) => {
+t.test("a guest's slow reads do not make the network slow, and a node's user's do", async (t) => {
   const statusAfter = (caller: Caller) => {
     const net = new Network();
     for (const ms of [...Array(20).fill(1), ...Array(5).fill(2_000)])

@@ -49,9 +49,9 @@ const changes: Record<(ControlProblem | ControlFlaw)['refused'], string> = {
   'control-expired': 'past its last height',
   'control-signer-unknown': 'a signer is not an operator',
   'control-unauthorised':
-    'too few operators have signed; under rules 6, also for an own change beyond [the limits](../manual/change-members.md#changes-by-one-operator)',
+    'too few operators have signed; under rules 6, also for a single-operator change beyond [the limits](../manual/change-members.md#changes-by-one-operator)',
   'control-too-soon':
-    'under rules 5, one operator has signed a further own change, before the epoch was one checkpoint interval old',
+    'under rules 5, one operator has signed a further single-operator change, before the epoch was one checkpoint interval old',
   'control-name-unknown': 'no such member',
   'control-name-taken': 'the name is in use',
   'control-key-taken': 'the key is in use',

@@ -1,5 +1,5 @@
-// The bounds of progress (SECURITY.md) against known attacks, and the search that looks for unknown ones.
-// Replay an attack with `npm run sim -- --attack JSON`.
+// The bounds of progress (docs/reference/progress.md) against known attacks, and the search that looks for unknown
+// ones. Replay an attack with `npm run sim -- --attack JSON`.
 // Suite: long, split, background.
 
 import t from 'tap';

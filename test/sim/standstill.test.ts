@@ -1,5 +1,5 @@
-// The fifth bound of progress (SECURITY.md): a standstill ends within 6 T for each primary that is tried.
-// Suite: long.
+// The fifth bound of progress (docs/reference/progress.md): a standstill ends within 6 T for each primary that is
+// tried. Suite: long.
 
 import t from 'tap';
 import { watchWaits } from '../../lab/sim/trials/waits.ts';

@@ -1,6 +1,6 @@
 // A faulty backup as a process: the real daemon, which also keeps a forged change in its lane during epoch 1.
 // The change replaces every operator key, and its signatures are zeros. It names a wrong hash of the epoch, so it does
-// not fit yet. After one more own change, nobody compares that hash (EPO-34).
+// not fit yet. After one more single-operator change, nobody compares that hash (EPO-34).
 //
 // node forging-replica.js config.json
 

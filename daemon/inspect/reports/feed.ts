@@ -136,7 +136,7 @@ export const networkOverviewSchema = z.object({
   node: z
     .object({
       name: text,
-      code: z.enum(serviceCodes).describe("The health status for this node's own users."),
+      code: z.enum(serviceCodes).describe("The health status for this node's users."),
       failingMs: int.describe('For how long a check that decides the status has failed.'),
       checks: z.array(failingCheckSchema).describe('The checks that fail, the likeliest cause first.'),
     })

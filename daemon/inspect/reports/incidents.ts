@@ -3,7 +3,7 @@
 //
 // Each member and observer looks at its overview about once a second. A trouble goes through these states:
 //   seen    It has lasted less than 3 s in all, and is not listed. Every start has such a trouble.
-//   open    It is listed. If it returns within 60 s, it continues the same incident, unless the node's own users
+//   open    It is listed. If it returns within 60 s, it continues the same incident, unless the node's users
 //           then fail for another cause.
 //   closed  It has been absent for 60 s.
 // All causes of one outage form one incident, named after the cause that led for the longest time. Troubles that users
@@ -104,7 +104,7 @@ const incidentKeyOf = (incident: StoredIncident): string =>
 
 const durationOf = ({ began, ended }: StoredIncident): number => ended - began;
 
-/** Returns the status that users have felt: the network's, unless this node's own users have failed. */
+/** Returns the status that users have felt: the network's, unless this node's users have failed. */
 function feltStatusOf({ level, service, node }: Pick<NetworkOverview, 'level' | 'service' | 'node'>): ServiceCode {
   if (node === undefined) return service.code;
   if (level === 'stopped') return node.code;

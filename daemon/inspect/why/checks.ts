@@ -1,9 +1,9 @@
-// Says whether one node serves its own users, and lists the checks that fail there. Members and observers use this
+// Says whether one node serves its users, and lists the checks that fail there. Members and observers use this
 // file alike. No I/O: daemon/telemetry/health-monitor.ts gathers the facts.
 //
 // A status that follows from known causes is green in every outage that nobody has thought of. So only three checks
 // decide the status, and none of them knows a cause:
-//   users-fail    An own user keeps getting failures (daemon/telemetry/own-users.ts).
+//   users-fail    A user of the node keeps getting failures (daemon/telemetry/own-users.ts).
 //   self-request  The node's own call of its HTTP API fails (daemon/http/self-request.ts).
 //   not ready     /readyz fails. The check has the code of the reason.
 // Each is amber at first, and red after 10 s. Every other check only explains, or warns.
@@ -14,8 +14,8 @@
 // `warningChecks`, and its meaning to test/references/causes.ts. The alert rules need no change.
 //
 // Example: the certificate expires. `certificate-unusable` fails at once, and the status is amber. The self-request
-// then fails too, and 10 s later the status is red. If a proxy that verifies nothing still serves an own user, the
-// status stays amber.
+// then fails too, and 10 s later the status is red. If a proxy that verifies nothing still serves a user of the node,
+// the status stays amber.
 
 import type { Protocol } from '../../../protocol/base/modes.ts';
 import type { Cause, CauseCode } from './causes.ts';
@@ -86,7 +86,7 @@ export interface NodeFacts {
   /** The network as of the last second. */
   readonly network?: { readonly code: ServiceCode; readonly mayFail: number; readonly quorum: number } | undefined;
   readonly timerThrewMsAgo?: number | undefined;
-  /** The last failure of an own user. */
+  /** The last failure of a user of the node. */
   readonly lastFailure?: { readonly kind: RequestKind; readonly answer: string; readonly msAgo: number } | undefined;
   /** The names of the tokens whose readers are behind (daemon/telemetry/reader-lag.ts). */
   readonly laggingReaders?: readonly string[] | undefined;

@@ -32,7 +32,7 @@ export const damageParts = {
     noun: 'the set of tokens',
     remedy:
       'if another node has the tokens, run `synod node token import` with its new export; if `synod node token list` ' +
-      'shows tokens on hold, run `synod node token import --from-backup TOKEN`; if neither is so, run ' +
+      'shows unconfirmed tokens, run `synod node token import --from-backup TOKEN`; if neither is so, run ' +
       '`synod node token import --none` (docs/manual/tokens.md)',
   },
   log: { noun: 'the log', remedy: null },

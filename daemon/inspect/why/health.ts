@@ -14,7 +14,7 @@
 //   activity.ts   decides between "healthy" and "idle"
 //   batches.ts    the batch that holds up a block
 //   causes.ts     the types of all causes and actions
-//   checks.ts     whether one node serves its own users, and its list of checks
+//   checks.ts     whether one node serves its users, and its list of checks
 //   diagnosis.ts  the causes that one replica's report shows
 //   network.ts    combines those causes, and finds the ones that only several reports show
 //   service.ts    the figures about requests

@@ -480,7 +480,7 @@ const isAnyReplicaUnableToVote = (respondents: readonly Respondent[]): boolean =
   respondents.some(({ diagnosis }) => diagnosis.causes.some(({ code }) => cannotVoteCodes.includes(code)));
 
 /**
- * Counts the backups that say why their own votes are late.
+ * Counts the followers that say why their own votes are late.
  * If a quorum needs one of them, any primary would be late.
  */
 const countDelayedBackups = (primary: readonly ReplicaId[], respondents: readonly Respondent[]): number =>

@@ -1,4 +1,4 @@
-// The form in which a node reports its own health: whether it serves its own users, and the checks that fail there.
+// The form in which a node reports its own health: whether it serves its users, and the checks that fail there.
 // checks.ts computes it. A report may come from a faulty member, so every list and text is bounded.
 
 import { z } from 'zod';

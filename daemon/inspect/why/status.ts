@@ -3,7 +3,7 @@
 // The status follows from two kinds of figures: how long requests wait (service.ts), and each node's trial of itself,
 // which needs no users. The trial asks: is the node in a quorum that can order, does its application answer, and can it
 // prove a state? docs/reference/health.md has the table that gives the status. Failed requests do not count here,
-// because each node judges its own users (daemon/telemetry/own-users.ts).
+// because each node judges its users (daemon/telemetry/own-users.ts).
 //
 // Only a user's recent success makes the status `served` (activity.ts).
 // This folder gets no more cases: a new outage must show in those two kinds of figures.

@@ -483,7 +483,7 @@ export const CHAPTERS: readonly Chapter[] = [
         pbft('3, 4.2'),
         four,
         [80, 236],
-        '**PBFT** takes four replicas, and waits for three signed votes, since one may stay silent. Its leader, the **primary**, votes with a **pre-prepare**, and tries the same lie. The **backups** vote with a prepare.',
+        '**PBFT** takes four replicas, and waits for three signed votes, since one may stay silent. Its leader, the **primary**, votes with a **pre-prepare**, and tries the same lie. The **followers** vote with a prepare.',
         'tally',
       ),
       real(
@@ -503,13 +503,13 @@ export const CHAPTERS: readonly Chapter[] = [
         pbft('4.4'),
         carried,
         [560, 1_246],
-        'The timers run out, and the backups ask for the next **view**, which has the next primary. In this **view change**, each request carries its sender’s certificate.',
+        'The timers run out, and the followers ask for the next **view**, which has the next primary. In this **view change**, each request carries its sender’s certificate.',
       ),
       real(
         pbft('4.4'),
         carried,
         [1_246, 1_306],
-        'A liar could invent a promise, but not three signatures. The new primary must show three requests, and keep the value of the certificate with the highest view. That is the rule of Paxos, and every backup checks it.',
+        'A liar could invent a promise, but not three signatures. The new primary must show three requests, and keep the value of the certificate with the highest view. That is the rule of Paxos, and every follower checks it.',
       ),
       real(
         pbft('4.5.1'),
@@ -536,7 +536,7 @@ export const CHAPTERS: readonly Chapter[] = [
         ...model(
           pbft('4.4'),
           stories.proposesOther,
-          'But the liar is also the new primary. It proposes “pay Eve”, and attaches the three signed requests. You are the backups. What do you do?',
+          'But the liar is also the new primary. It proposes “pay Eve”, and attaches the three signed requests. You are the followers. What do you do?',
         ),
         question: {
           choices: { 'Follow the primary': stories.afterOther(false), 'Check the requests': stories.afterOther(true) },
@@ -544,7 +544,7 @@ export const CHAPTERS: readonly Chapter[] = [
           right:
             'One request proves “pay Bob”, so you refuse. The liar cannot leave that request out, because it must show three. Your timers will run out, and the next primary keeps “pay Bob”.',
           wrong:
-            'You and the liar make three votes for Eve, but node-0 has paid Bob: a fork. A backup must work out the value for itself.',
+            'You and the liar make three votes for Eve, but node-0 has paid Bob: a fork. A follower must work out the value for itself.',
         },
       },
       real(

@@ -108,7 +108,7 @@ function roleOf(
 ): string {
   switch (protocol) {
     case 'pbft':
-      return leads ? 'primary' : 'backup';
+      return leads ? 'primary' : 'follower';
     case 'raft':
       if (leads) return 'leader';
       return proposes ? 'candidate' : 'follower';

@@ -6,7 +6,7 @@
 //
 // Invariant: with at most one liar, honest replicas decide one value. `skipped` drops one rule, and then they can fork.
 //
-// Example: a lying primary shows a request with a certificate for "pay Bob", and proposes "pay Eve". The backups
+// Example: a lying primary shows a request with a certificate for "pay Bob", and proposes "pay Eve". The followers
 // refuse.
 
 import { Model, type ServerLook, said } from './model.ts';
@@ -50,7 +50,7 @@ const boundBy = (requests: readonly Request[]) =>
   requests.flatMap(({ certificate }) => certificate ?? []).sort((a, b) => b.view - a.view)[0]?.value;
 
 export class PbftModel extends Model<Message> {
-  /** `commit`: a prepared replica decides at once. `check`: the backups believe a new primary. */
+  /** `commit`: a prepared replica decides at once. `check`: the followers believe a new primary. */
   skipped: 'commit' | 'check' | undefined;
   protected readonly slotWord = 'slot';
   protected readonly ids = IDS;
@@ -72,13 +72,13 @@ export class PbftModel extends Model<Message> {
   }
 
   /** An honest primary proposes `wish` only if it is free, and a liar in any case. Throws unless `mayPropose`. */
-  propose(id: number, wish: string, backups = IDS.filter((each) => each !== id)): void {
+  propose(id: number, wish: string, followers = IDS.filter((each) => each !== id)): void {
     if (!this.mayPropose(id)) throw new Error(`node-${id} may not propose`);
     const server = this.#servers[id]!;
     const requests = this.#requestsAt(id);
     server.accepted = { view: server.view, value: id === this.#liar ? wish : (boundBy(requests) ?? wish) };
     this.vote(id, 'prepare', server.accepted, [id]);
-    this.send(id, backups, { kind: 'pre-prepare', ...server.accepted, requests });
+    this.send(id, followers, { kind: 'pre-prepare', ...server.accepted, requests });
   }
 
   /** Signs and sends a vote. A story calls this only for the liar. */
@@ -147,7 +147,7 @@ export class PbftModel extends Model<Message> {
   protected lookOfServer(id: number): ServerLook {
     const { view, accepted, certificate, decided, votes } = this.#servers[id]!;
     const held = decided ?? accepted;
-    const role = view % IDS.length === id ? 'primary' : 'backup';
+    const role = view % IDS.length === id ? 'primary' : 'follower';
     if (id === this.#liar) return { role: `lying ${role}`, state: '', isLiar: true, log: 'a liar can claim any log' };
     const isDecided = decided !== undefined;
     const state = held && held === certificate ? 'prepared' : '';

@@ -76,7 +76,7 @@ export function sceneOf(name: SceneName, protocol: Protocol): Scene {
           'cheap-paxos': 'The leader dies. The other main wakes the auxiliary for its promise, and then works alone.',
           'fast-paxos':
             'The coordinator dies. Two acceptors are no fast quorum, so the next coordinator uses classic rounds.',
-          pbft: 'The primary dies. When the timers have run out, the backups change the view, and node-1 is the primary.',
+          pbft: 'The primary dies. When the timers have run out, the followers change the view, and node-1 is the primary.',
         },
         [act(1_200, 'kill', 0)],
       );

@@ -1,5 +1,5 @@
-// The bounds of progress, as SECURITY.md states them. trials/ and search/ measure against them. Each bound follows from
-// the chain's parameters and the true distances, so no check needs a second run to compare with.
+// The bounds of progress, as docs/reference/progress.md states them. trials/ and search/ measure against them. Each
+// bound follows from the chain's parameters and the true distances, so no check needs a second run to compare with.
 //
 // The numbers are written here again, so that no change to the protocol's own constants can loosen a check. T is the
 // view timeout, and U is the least uplink.
@@ -31,8 +31,8 @@ const CRASH_FAULT_BACKOFF_TIMEOUTS = 64;
 export const allowanceMs = (T: number, tripMs: number): number => Math.max(0.6 * T, T / 4 + 3.5 * tripMs);
 
 /**
- * Returns the bounds for bundles that take `bytes` on the wire. SECURITY.md adds the transfers of a bundle's whole
- * batch, but users cannot see a batch, so these bounds are a little stricter.
+ * Returns the bounds for bundles that take `bytes` on the wire. docs/reference/progress.md adds the transfers of a
+ * bundle's whole batch, but users cannot see a batch, so these bounds are a little stricter.
  * @param tripMs the longest round trip between two honest members, without queues
  */
 export function boundsOf({ members, parameters }: EpochDocument, tripMs: number, bytes: number) {

@@ -5,7 +5,7 @@
 
 import type { Excuse } from './excuses.ts';
 
-/** Bounds 1 to 6 of SECURITY.md, in their order. */
+/** Bounds 1 to 6 of docs/reference/progress.md, in their order. */
 export const SEEDED_BOUNDS = ['wait', 'rate', 'median', 'behind', 'standstill', 'deposed'] as const;
 export type SeededBound = (typeof SEEDED_BOUNDS)[number];
 

@@ -59,7 +59,7 @@ export const EXCUSES = {
   'blocked-main': 'in Cheap Paxos, a main fails for ever only after the delayed messages have left the links',
   // trials/depositions.ts and search/
   'faulty-primary': 'a faulty primary may be deposed, but may not return',
-  'far-primary': "an honest primary may be deposed if its round trips exceed the backups' allowance",
+  'far-primary': "an honest primary may be deposed if its round trips exceed the followers' allowance",
   'better-placed': 'an honest primary may transfer leadership to a member that is really better placed',
   readmission: 'the faulty members may have one view change for a readmission in 64 T',
   'crashed-primary': 'a cell of the grid may have one view change after its primary has crashed',

@@ -78,7 +78,7 @@ export const defineSimCommand = () =>
       new Option(
         '--search <seconds>',
         "instead of seeds, search for this many seconds for an attack in which Byzantine members break pbft's " +
-          'safety, or its promised limits on waiting time, throughput or leader changes (see SECURITY.md)',
+          'safety, or its promised limits on waiting time, throughput or leader changes (see docs/reference/progress.md)',
       )
         .argParser(integerParser(1, 604_800))
         .conflicts([...RUN_OPTIONS, 'trace', 'script', 'attack']),

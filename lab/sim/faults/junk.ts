@@ -1,5 +1,5 @@
 // The bundles that sabotage (sabotage.ts) puts into the untrusted parts of honest replicas. Each bundle has a valid
-// signature of its client, because only the check on arrival protects that signature (SECURITY.md).
+// signature of its client, because only the check on arrival protects that signature (docs/explain/architecture.md).
 //
 // Junk is new or old:
 //   - New junk is a change or a grant that lacks authority, or a bundle just above or at a limit of the current epoch.

@@ -1,4 +1,5 @@
-// Sabotage: bugs in the untrusted parts of honest replicas. SECURITY.md promises that such a bug costs only speed.
+// Sabotage: bugs in the untrusted parts of honest replicas. docs/explain/architecture.md promises that such a bug costs
+// only speed.
 //
 // A liar is limited to f replicas, and its messages are checked on arrival. A bug is in all replicas at once, and
 // behind that check. So a saboteur reaches into the state of running cores, between their steps, and does what a bug in
@@ -12,7 +13,7 @@
 //
 // Example: the part is `lanes`, and the side is all replicas. The saboteur invents a change without signatures, and
 // stores it in every replica as a settled batch. The primary tries the change for a block, and its chain state refuses.
-// Without that check every backup would rebuild the block and vote for it, and `logs-verify` would fail.
+// Without that check every follower would rebuild the block and vote for it, and `logs-verify` would fail.
 
 import { asHash, asMillis, asReplicaId, asView, asWallTime, hexOf } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
@@ -182,7 +183,7 @@ function proposeJunk(s: PbftState, { random, junk }: Act): void {
   const block = proposeBlock(s, bundles, asWallTime(blockClock(s) + errorMs));
   if (block === null) return;
 
-  // The backups have no batch with the junk, so the block travels whole.
+  // The followers have no batch with the junk, so the block travels whole.
   (s.out as CoreOutput).sendTo('all', { kind: 'pre-prepare', epoch: s.epoch, view: view.number, block });
 }
 

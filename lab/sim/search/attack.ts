@@ -68,7 +68,7 @@ const LIE_VALUES = {
   /** The lie is told for this time, and then rests as long. 0: it never rests. */
   spellMs: [0, 0, 0, 400, 2_000, 5_000],
   /**
-   * The lie is told only while some honest backup is about to suspect the primary, or only while none is.
+   * The lie is told only while some honest follower is about to suspect the primary, or only while none is.
    * A script may leave this field out.
    */
   cue: ['none', 'none', 'none', 'none', 'impatience', 'patience'],

@@ -47,7 +47,7 @@ const BACKLOG_BYTES_MAX = 2 << 20;
 const MS_PER_BYTE = 1e-3;
 /** `splinter` sends a batch in this many ms. */
 const SPLINTER_MS = 10;
-/** A backup is impatient if its delay counter has reached this share of the limit, or if nothing is decided for T. */
+/** A follower is impatient if its delay counter has reached this share of the limit, or if nothing is decided for T. */
 const IMPATIENT_SHARE = 0.85;
 /** A lie acts at least this often, in ms. So a long delay meets many batches, and a cue is not missed. */
 const PAUSE_MS_MAX = 1_500;

@@ -1,5 +1,5 @@
-// An adversary that searches for attacks on safety and on the bounds of progress (SECURITY.md). This is the main file
-// of search/, and `npm run sim -- --search` drives it.
+// An adversary that searches for attacks on safety and on the bounds of progress (docs/reference/progress.md). This is
+// the main file of search/, and `npm run sim -- --search` drives it.
 //
 // Hand-written liars find only what their author has thought of, so this one combines lies at random. A harmful
 // combination is rare, so the search climbs towards it. Each trial gives a harm for each bound, as a number: a harm
@@ -23,7 +23,7 @@
 // The caller asks for tasks with `nextTask`, plays them, and gives each attack's harm to `add`. Several trials may run
 // at once. A task is plain data, so a finding can be replayed without the search.
 //
-// Example: a primary that delays its proposals does a harm of 0.4, and is kept. A variation adds a backup that
+// Example: a primary that delays its proposals does a harm of 0.4, and is kept. A variation adds a follower that
 // withholds its votes. If the harm rises to 0.6, the variation replaces its parent, and is varied further.
 //
 // The other files of this folder:

@@ -1,5 +1,5 @@
-// Plays one attack, and compares what the honest users get with the bounds of progress (SECURITY.md). The search and
-// `npm run sim -- --attack` call `tryAttack`. The attack alone determines the result.
+// Plays one attack, and compares what the honest users get with the bounds of progress (docs/reference/progress.md).
+// The search and `npm run sim -- --attack` call `tryAttack`. The attack alone determines the result.
 //
 // A plain "passed" would give the search no direction. So each bound gets a harm, at the member that fares worst. A
 // harm is a share of the bound, and above 1 it breaks the bound:
@@ -8,7 +8,7 @@
 //   behind      the longest time for which a member lacked a decided block
 //   standstill  the longest time without a block
 //   deposed     above 1 if an honest primary lost the lead without a good reason, or a faulty one got it back;
-//               otherwise how near an honest backup came to suspecting an honest primary
+//               otherwise how near an honest follower came to suspecting an honest primary
 //
 // A trial has these steps (T is the view timeout):
 //   1. Start the lies, and look after 24 T, or later if a lie has a long delay. A broken bound ends the trial here, and

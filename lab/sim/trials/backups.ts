@@ -1,6 +1,6 @@
-// Tests bounds 2, 3, 4 and 6 of SECURITY.md against faulty backups, near the end of a PBFT run. The faulty members say
-// that they suspect the primary, and withhold their votes. An honest primary must stay, and each honest member must
-// keep its rate and its median wait, and must not fall behind.
+// Tests bounds 2, 3, 4 and 6 of docs/reference/progress.md against faulty followers, near the end of a PBFT run. The
+// faulty members say that they suspect the primary, and withhold their votes. An honest primary must stay, and each
+// honest member must keep its rate and its median wait, and must not fall behind.
 //
 // slowed.ts needs room for one more faulty member. This trial also runs if f members are broken already.
 

@@ -1,7 +1,8 @@
-// Judges bound 6 of SECURITY.md: backups cannot replace an honest primary that is never late, and a replaced primary
-// cannot regain the lead by an action of its own. search/trial.ts and backups.ts use it. T is the view timeout.
+// Judges bound 6 of docs/reference/progress.md: followers cannot replace an honest primary that is never late, and a
+// replaced primary cannot regain the lead by an action of its own. search/trial.ts and backups.ts use it. T is the view
+// timeout.
 //
-// The harm is above 1 if the bound is broken. Otherwise it says how near an honest backup has come to suspecting an
+// The harm is above 1 if the bound is broken. Otherwise it says how near an honest follower has come to suspecting an
 // honest primary, which shows the search a direction.
 
 import { type Harm, READMISSION_TIMEOUTS } from '../checks/bounds-of-progress.ts';

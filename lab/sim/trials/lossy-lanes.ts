@@ -15,7 +15,7 @@ import type { Cluster } from '../world/cluster.ts';
 
 /** The lanes lose for this many T before the change arrives. */
 const WARM_TIMEOUTS = [0, 10, 10];
-/** Large bundles use up the credit of a lane, and make blocks that no backup may fetch whole (LANE-12). */
+/** Large bundles use up the credit of a lane, and make blocks that no follower may fetch whole (LANE-12). */
 const LOADS = [
   { bundlesPerSecond: 4, bytes: 200 },
   { bundlesPerSecond: 3, bytes: 48 << 10 },
@@ -53,7 +53,7 @@ export function checkChangeWithoutLanes(
     const waitedMs = cluster.now - since;
     if (waitedMs <= bounds.waitMs(faultyPrimaries.size)) continue;
 
-    // The backups time only what is in the lanes.
+    // The followers time only what is in the lanes.
     if (isExcused('lying-primary-without-lanes', cluster.byzantine.has(primary))) break;
     fail('change-needs-no-lane', `a change that all honest members have is not decided in ${waitedMs} ms`);
   }

@@ -1,6 +1,6 @@
-// Tests the bounds of progress (SECURITY.md) against a slow primary, in the last phase of a run: the primary begins to
-// delay bundles (faults/dawdler.ts), under an open load. Each honest member must keep its rate and its median wait, and
-// must not fall behind.
+// Tests the bounds of progress (docs/reference/progress.md) against a slow primary, in the last phase of a run: the
+// primary begins to delay bundles (faults/dawdler.ts), under an open load. Each honest member must keep its rate and
+// its median wait, and must not fall behind.
 //
 // The cluster first gets the time of the first bound to replace the primary. The primary may stay if it keeps the
 // bounds. The trial does not ask why the primary stays or goes.

@@ -16,7 +16,7 @@ import { sampled } from '../world/timeline.ts';
 const KNOWN_MS_MAX = 30_000;
 
 /**
- * First checks that no replica in `healed` is reported as silent. Then the backup `mute` withholds its votes, and all
+ * First checks that no replica in `healed` is reported as silent. Then the follower `mute` withholds its votes, and all
  * others must report it. They must stop soon after it votes again. Clients must keep submitting.
  */
 export function checkTurnout(cluster: Cluster, healed: readonly number[], mute: number): void {

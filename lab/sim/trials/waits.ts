@@ -1,5 +1,5 @@
-// Checks two bounds of progress (SECURITY.md) in an ordinary run, from the end of its outages on: a standstill ends
-// soon, and each honest member decides its own oldest bundle in time. T is the view timeout.
+// Checks two bounds of progress (docs/reference/progress.md) in an ordinary run, from the end of its outages on: a
+// standstill ends soon, and each honest member decides its own oldest bundle in time. T is the view timeout.
 //
 // The checks ask each honest member which bundle is its oldest orderable one, and keep the time themselves. So no clock
 // of a core can excuse a wait.

@@ -48,7 +48,7 @@ export class Courier {
     look();
   }
 
-  /** [EPO-34] True if this epoch or a later one has ended with more than an own change. */
+  /** [EPO-34] True if this epoch or a later one has ended with more than a single-operator change. */
   #isVoid(signedIn: number): boolean {
     return [...this.#cluster.checks.ends].some(([epoch, end]) => {
       const control = epoch < signedIn ? null : decodeControl(native.sha256, end.control);

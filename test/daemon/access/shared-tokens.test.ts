@@ -62,7 +62,7 @@ async function restore(lost: TokenStore, name: string): Promise<TokenStore> {
   return restored;
 }
 
-t.test('[AUTH-15] [AUTH-16] only its name revives a held token', async (t) => {
+t.test('[AUTH-15] [AUTH-16] only its name revives an unconfirmed token', async (t) => {
   const lost = node('lost');
   const [shop, ops, old] = await Promise.all(['shop', 'ops', 'old'].map((name) => lost.create(name, ['submit'])));
   const waiting = await restore(lost, 'waiting');
@@ -86,7 +86,7 @@ t.test('[AUTH-15] [AUTH-16] only its name revives a held token', async (t) => {
   t.match(await again.reviveHeld(['shop']), 'no token named shop', 'but not after its revocation');
 });
 
-t.test('[AUTH-16] any other import discards the held tokens, unless it is refused', async (t) => {
+t.test('[AUTH-16] any other import discards the unconfirmed tokens, unless it is refused', async (t) => {
   const lost = node('burnt');
   const { token } = await lost.create('shop', ['submit']);
   const restored = await restore(lost, 'successor');

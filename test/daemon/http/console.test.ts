@@ -106,7 +106,7 @@ t.test("[WHY-35] a member's failing users are a warning only outside a node's fo
   const more = (id: number) => (id === 3 ? { health } : {});
   t.match(overviewWith(more), {
     level: 'warning',
-    headline: `some users are not served: ${names[3]} reports that its own users fail`,
+    headline: `some users are not served: ${names[3]} reports that its users fail`,
   });
   t.notMatch(JSON.stringify(overviewWith(more)), 'slander');
   t.equal(overviewWith(more, names[0]).level, 'well');

@@ -10,7 +10,7 @@ t.setTimeout(0);
 const names = [0, 1, 2, 3].map((i) => `node-${i}`);
 const NETWORK = ['--network', 'net'];
 
-t.test('EPO-34: files that were signed before an own change are decided after it', async (t) => {
+t.test('EPO-34: files that were signed before a single-operator change are decided after it', async (t) => {
   const net = new EpochNet(t, testdir(t));
   const { ok, synod } = net;
   const sign = async (file: string, by: readonly string[]) => {

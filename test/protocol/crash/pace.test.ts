@@ -1,4 +1,5 @@
-// Work that is ready does not wait: a full block leaves at once, and one operator's own changes hold up no user.
+// Work that is ready does not wait: a full block leaves at once, and one operator's single-operator changes hold up no
+// user.
 
 import t from 'tap';
 import { Changes } from '../../../lab/sim/faults/changes.ts';
@@ -26,7 +27,7 @@ for (const protocol of ['multi-paxos', 'raft'] as const)
   });
 
 for (const protocol of ['multi-paxos', 'cheap-paxos', 'fast-paxos', 'raft'] as const)
-  t.test(`CFT-E-1: under ${protocol} nobody waits for failed members after an own change`, async (t) => {
+  t.test(`CFT-E-1: under ${protocol} nobody waits for failed members after a single-operator change`, async (t) => {
     const cluster = begin({ protocol, n: 5, operators: true, parameters: { checkpointInterval: 4, window: 2 } });
     const users = new StickyUsers(cluster, standInKey('users'));
     const timeWrite = () => {

@@ -172,7 +172,7 @@ t.test('[REQ-3] a recording with a refused, oversized bundle can be read', async
   t.has(decodeStep(Buffer.concat(encodeStep(step)), context), { inputs: [{ type: 'bundle' }] });
 });
 
-t.test('[EPO-15] an own change drops the batches with a change that has arrived unchecked', async (t) => {
+t.test('[EPO-15] a single-operator change drops the batches with a change that has arrived unchecked', async (t) => {
   const { genesis, epoch: first } = new EpochWorld();
   const move = controlFor(first, { changes: [{ change: 'change-address', name: 'b', address: null }], by: ['b'] });
   const solo = near({ genesis });

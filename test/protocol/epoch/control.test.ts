@@ -143,7 +143,7 @@ t.test('[EPO-3] the policy of the current epoch decides who may end it', async (
   // A member may change its own replica key and address alone, but only at a limited rate.
   const soon = epoch.start.height + epoch.parameters.checkpointInterval;
   const own = { changes: [rekey('b', 'b2')], by: ['b'], joins: { b2: soon } };
-  /** Returns an epoch that an own change of this member has begun. */
+  /** Returns an epoch that a single-operator change of this member has begun. */
   const after = (owner: string) => {
     const changedIn = epoch.members.map(({ name }) => asEpoch(Number(name === owner)));
     return { ...epoch, epoch: asEpoch(1), ownChanges: { agreed: epoch, changedIn } };

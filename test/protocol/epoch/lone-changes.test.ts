@@ -101,7 +101,7 @@ t.test('EPO-39: a lone change is small', async (t) => {
 
   const world = new World(6);
   t.equal(world.verdict(world.move('a', 2)), 'valid');
-  t.equal(world.verdict(world.move('a', 3)), 'control-unauthorised', 'also as the first own change');
+  t.equal(world.verdict(world.move('a', 3)), 'control-unauthorised', 'also as the first single-operator change');
   t.equal(world.verdict({ ...world.move('a', 3), by: ['a', 'b'] }), 'control-unauthorised', 'or with an accomplice');
   t.equal(world.verdict({ ...world.move('a', 32), by: QUORUM }), 'valid');
 
@@ -148,7 +148,7 @@ t.test(
     t.equal(world.verdict({ ...world.move('d'), body: signedFor(1) }), 'control-epoch', 'as if it were the first');
 
     world.end({ changes: [rekey('d', 'd2')], by: QUORUM, joins: { d2: world.height } });
-    t.equal(world.exhaust('d'), 0, 'neither a new key nor a quorum makes an own change agreed');
+    t.equal(world.exhaust('d'), 0, 'neither a new key nor a quorum makes a single-operator change agreed');
     world.end({ changes: [set('heartbeatMs', 78)], by: QUORUM });
     t.equal(world.exhaust('d'), 16);
   },

@@ -56,7 +56,7 @@ class World extends EpochWorld {
   }
 }
 
-t.test('EPO-33 EPO-34: a change outlives own changes, runs once, and every verifier follows', async (t) => {
+t.test('EPO-33 EPO-34: a change outlives single-operator changes, runs once, and every verifier follows', async (t) => {
   const w = new World();
   const files = [w.signed(removal)];
   for (let i = 0; i < 3; i++) {
@@ -75,29 +75,33 @@ t.test('EPO-33 EPO-34: a change outlives own changes, runs once, and every verif
   for (const file of files) t.equal(w.verdict(file), 'control-epoch');
   const again = w.signed(removal);
   w.veto();
-  for (const file of files) t.equal(w.verdict(file), 'control-epoch', 'no own change brings a file back');
+  for (const file of files) t.equal(w.verdict(file), 'control-epoch', 'no single-operator change brings a file back');
   w.decide(w.bundle(again));
   const chain = new EpochChain({ genesis: w.genesis, crypto: native });
   for (const link of w.links) chain.add(link);
   t.same([chain.last, chain.last.members.length], [w.epoch, 4]);
 });
 
-t.test('EPO-34: an own change outlives those of other members, and runs once with any of its signatures', async (t) => {
-  const w = new World();
-  const file = w.signed(move('a', 1));
-  const other = w.signed(removal);
-  const rival = w.signed(move('a', 2));
-  const { payload, signatures, joins } = opened(file);
-  const isOwn = ({ operatorKey: key }: (typeof signatures)[number]) => toHex(key) === toHex(operatorKey('a').publicKey);
-  const stripped = encodeControl({ payload, joins, signatures: signatures.filter(isOwn) });
-  w.veto();
-  w.idle(4).decide(w.bundle(stripped));
-  t.equal(w.verdict(w.signed(move('a', 2))), 'valid');
-  w.end({ changes: [move('a', 3)], by });
-  w.veto();
-  for (const each of [file, stripped, rival]) t.equal(w.verdict(each), 'control-epoch');
-  t.equal(w.verdict(other), 'valid');
-});
+t.test(
+  'EPO-34: a single-operator change outlives those of other members, and runs once with any of its signatures',
+  async (t) => {
+    const w = new World();
+    const file = w.signed(move('a', 1));
+    const other = w.signed(removal);
+    const rival = w.signed(move('a', 2));
+    const { payload, signatures, joins } = opened(file);
+    const isOwn = ({ operatorKey: key }: (typeof signatures)[number]) =>
+      toHex(key) === toHex(operatorKey('a').publicKey);
+    const stripped = encodeControl({ payload, joins, signatures: signatures.filter(isOwn) });
+    w.veto();
+    w.idle(4).decide(w.bundle(stripped));
+    t.equal(w.verdict(w.signed(move('a', 2))), 'valid');
+    w.end({ changes: [move('a', 3)], by });
+    w.veto();
+    for (const each of [file, stripped, rival]) t.equal(w.verdict(each), 'control-epoch');
+    t.equal(w.verdict(other), 'valid');
+  },
+);
 
 t.test('EPO-34: a recovery names exactly its epoch', async (t) => {
   const w = new World();
@@ -113,7 +117,7 @@ t.test('EPO-34: a recovery names exactly its epoch', async (t) => {
   });
 });
 
-t.test('EPO-34 GRANT-3 GRANT-8: a revocation outlives own changes, and no grant runs twice', async (t) => {
+t.test('EPO-34 GRANT-3 GRANT-8: a revocation outlives single-operator changes, and no grant runs twice', async (t) => {
   const issuer = replicaKey('issuer');
   const w = new World({ issuers: [toHex(issuer.publicKey)] });
   const { client } = w.bundle('x');

@@ -40,7 +40,7 @@ t.test('[PBFT-VC-8] the proposer of the last block leads the next epoch, or the 
   t.equal(leaders(2, agreed, 'raft'), 'a,b', 'crash-fault mode elects its leaders');
 });
 
-/** Returns member d, after enough blocks for an own change. */
+/** Returns member d, after enough blocks for a single-operator change. */
 function backup(): Solo {
   const solo = replica({ genesis: genesisWith(names, { parameters: small }).genesis, n: names.length });
   for (const block of history(solo, small.checkpointInterval)) solo.decide(block);
@@ -70,7 +70,7 @@ function goOn({ core: before, genesis, now }: Solo) {
 }
 
 t.test(
-  '[PBFT-VC-8] [EPO-15] a primary keeps its delay counter, and after an own change the clocks run on',
+  '[PBFT-VC-8] [EPO-15] a primary keeps its delay counter, and after a single-operator change the clocks run on',
   async (t) => {
     const after = (change: Change) => {
       const solo = backup();

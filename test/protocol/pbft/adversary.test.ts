@@ -541,9 +541,9 @@ t.test('A12 a bundle with an invalid signature is refused by all replicas alike'
     const { idle, VC } = boundsOf(cluster);
     const good = client.bundle([text('good')]);
     const bad: SignedBundle = { ...good, signature: good.signature.map((byte, i) => (i === 5 ? byte ^ 1 : byte)) };
-    // A faulty backup sends the bundle to all replicas.
+    // A faulty follower sends the bundle to all replicas.
     for (const to of others(cluster, 2)) cluster.inject(2, to, batch([bad]));
-    // [LOOP-1] A backup verifies a small batch with its next step.
+    // [LOOP-1] A follower verifies a small batch with its next step.
     cluster.run(50 + boundsOf(cluster).heartbeat);
     t.equal(cluster.refusals.filter(({ code, kind }) => code === 'bundle-signature' && kind === 'batch').length, n - 1);
     t.strictSame(started(cluster), [], 'nobody is blamed for not ordering it');

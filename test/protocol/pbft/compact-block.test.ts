@@ -1,4 +1,4 @@
-// A backup's side of proposals that only name their bundles. propose.test.ts has the primary's side.
+// A follower's side of proposals that only name their bundles. propose.test.ts has the primary's side.
 
 import t from 'tap';
 import { asReplicaId } from '../../../protocol/base/types.ts';
@@ -138,7 +138,7 @@ t.test('[LANE-2] [LANE-7] a pass that liars delay keeps no credit here that the 
   }
 });
 
-/** Returns a backup in view 4, whose primary is member 0 again, after one or two failed views. */
+/** Returns a follower in view 4, whose primary is member 0 again, after one or two failed views. */
 function afterFailedViews(count: 1 | 2): Solo {
   const solo = near();
   depose(solo);

@@ -24,7 +24,7 @@ interface Timeouts {
   readonly heartbeatMs: number;
 }
 
-/** Returns an honest user's waits at a backup, and the events of view changes. The trickle runs in both cases. */
+/** Returns an honest user's waits at a follower, and the events of view changes. The trickle runs in both cases. */
 function run(parameters: Timeouts, hasBursts: boolean) {
   const cluster = new Cluster({ n: 4, parameters, checksMessages: false });
   cluster.faults = { delayMs: [0, 0], loss: 0, repeat: 0, writeMs: [3, 4], inOrder: true };

@@ -126,7 +126,7 @@ t.test('[LANE-9] [REQ-2] when its gap has closed, a bundle is sent once more, an
   }
 });
 
-t.test('[EPO-15] lanes outlast an own change, but not the batches under a replaced key', async (t) => {
+t.test('[EPO-15] lanes outlast a single-operator change, but not the batches under a replaced key', async (t) => {
   const isDueAfterwards = (owner: number) => {
     const { genesis } = genesisWith(['a', 'b', 'c', 'd'], { parameters: small });
     const solo = near({ genesis });

@@ -1,4 +1,4 @@
-// Two batches of a faulty member have one name, so backups cannot rebuild an honest primary's block (LANE-12). The
+// Two batches of a faulty member have one name, so followers cannot rebuild an honest primary's block (LANE-12). The
 // remedy must save that primary, and must give a faulty primary or relay nothing.
 
 import t from 'tap';

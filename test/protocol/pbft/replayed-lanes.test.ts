@@ -33,7 +33,7 @@ interface Attack {
 
 const LIAR = 0;
 const VICTIM = 2;
-/** Bound 1 of SECURITY.md, behind one faulty primary. */
+/** Bound 1 of docs/reference/progress.md, behind one faulty primary. */
 const BOUND_MS = 40 * T;
 
 /** A cluster whose primary keeps the victim's batches. */
@@ -154,7 +154,7 @@ t.test('[LANE-6] [LANE-11] a backup that gives its batches only to the primary d
   cluster.tamper = (from, _, message) => (from === liar && message.kind !== 'status' ? null : message);
   cluster.run(T);
 
-  // Each batch nearly fills the lane's credit, and is an unconfirmed relay at the backups.
+  // Each batch nearly fills the lane's credit, and is an unconfirmed relay at the followers.
   for (let round = 0; round < 4; round++) {
     for (let i = 0; i < 6; i++)
       cluster.inject(liar, 0, batch([sized(cluster, 0.95 * CREDIT)], { number: 6 * round + i }));

@@ -198,8 +198,8 @@ function isStable(cluster: Cluster, tally: { readonly done: number }): boolean {
 }
 
 /**
- * Makes one backup hang for a while under load.
- * Returns the replicas that suspected the primary, and the delay counter that the backup keeps.
+ * Makes one follower hang for a while under load.
+ * Returns the replicas that suspected the primary, and the delay counter that the follower keeps.
  */
 function hangs(seed: number) {
   const { cluster } = begin({ seed });
@@ -308,7 +308,7 @@ function honestLife(seed: number, n: number): { readonly cluster: Cluster; reado
   cluster.run(100);
   const down = random.chance(0.3) ? Math.floor((n - 1) / 3) : 0;
   for (let id = n - down; id < n; id++) cluster.crash(id);
-  // One backup is slow, and the quorum may need it.
+  // One follower is slow, and the quorum may need it.
   if (random.chance(0.3)) {
     const slow = random.between(1, n - 1 - down);
     cluster.slowMs = (id) => (id === slow ? random.exponential(60) : 0);

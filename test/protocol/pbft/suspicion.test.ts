@@ -44,7 +44,9 @@ function round(solo: Solo, ms: number): void {
 
 // ---- the allowance and the delay counter
 
-/** Returns a backup with an undecided block, whose peers 0, 1 and 2 have answered its first probe after these times. */
+/**
+ * Returns a follower with an undecided block, whose peers 0, 1 and 2 have answered its first probe after these times.
+ */
 function measured(trips: readonly number[]): Solo {
   const solo = unanswered();
   solo.wait(T);

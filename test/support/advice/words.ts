@@ -43,7 +43,7 @@ export const conditions: Table<(reading: Reading) => boolean> = [
   [/if the node may not write its files/, hasReadOnlyFile],
   [/if it is a token/, ({ text }) => text.includes('(the token ')],
   [/if it is another file/, ({ text }) => !text.includes('(the token ')],
-  [/shows tokens on hold/, (reading) => !isHarmed(reading, 'data/tokens-held')],
+  [/shows unconfirmed tokens/, (reading) => !isHarmed(reading, 'data/tokens-held')],
   [/if neither is so/, (reading) => isHarmed(reading, 'data/tokens-held')],
   [/was moved here, and the replica has not run/, ({ site }) => site.facts.isMoved === true],
   [/members have lost their quorum|several sign-states are lost/, ({ site }) => site.facts.isQuorumLost === true],

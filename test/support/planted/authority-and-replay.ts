@@ -17,7 +17,7 @@ export interface InsiderBug {
   readonly by: CheckName;
 }
 
-/** A change is checked when its batch arrives, and never again. Its batch outlasts an own change. */
+/** A change is checked when its batch arrives, and never again. Its batch outlasts a single-operator change. */
 class TrustsWaitingChanges extends Wrong {
   constructor(id: ReplicaId, world: Surroundings) {
     // Only the chain state uses this verifier. Frames are verified as usual.
