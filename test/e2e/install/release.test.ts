@@ -186,13 +186,15 @@ for (const release of NEIGHBOURS)
     await net.stop('node-2');
     await awaitStatus(net, mains, folders, /^nothing is ordered: .*\[no-quorum\]/m, 1);
 
-    step(t, "each build reads the other's incidents, and the other's status over HTTP");
+    step(t, "each build reads the other's incidents, and this build reads the other's status over HTTP");
     for (const main of mains) {
       const why = async (...args: string[]) => (await synod(['why', ...args], { main, cwd: net.dir })).stdout;
       await eventually('the outage is an incident', async () =>
         /from the lists of node-0, node-1\n.*no-quorum/s.test(await why('--network', 'net', '--since', '1h')),
       );
-      for (const name of ['node-0', 'node-1'])
+
+      // The older command demands `service.users`, which this build does not serve. So it asks only its own build.
+      for (const name of main === old ? ['node-0'] : ['node-0', 'node-1'])
         await eventually(`${name} answers`, async () =>
           /^nothing is ordered/.test(await why('--replica', net.api(name))),
         );
