@@ -65,6 +65,9 @@ export class RefusalFinality {
     const chainCause = CHAIN_CAUSES.find((code) => causes.some((cause) => cause.code === code));
     if (chainCause !== undefined) return chainCause;
 
+    // An observer that waits for its own grant gets no block, and the next block may admit its users too.
+    if (report.isReadRefused) return 'observer-cut-off';
+
     // The diagnosis ignores a short catch-up, but one missing block may hold the caller's grant.
     const { catchUp, height, highestSeen } = report.explanation;
     if (catchUp !== null && highestSeen > height) return 'catching-up';

@@ -99,7 +99,7 @@ export const problems = {
   'read-unconfirmed': [503, 'no leader was confirmed in time, or this replica did not get so far'],
   draining: [503, 'this replica is shutting down'],
   'no-quorum': [503, 'too few members answer'],
-  'observer-cut-off': [503, 'this observer reaches too few members, and no source that reaches them'],
+  'observer-cut-off': [503, 'this observer has no grant yet, or reaches too few members and no source'],
   'view-change': [503, 'no view is active, or no leader is elected'],
   'catching-up': [503, 'this node is behind, and is fetching the blocks that it lacks'],
   behind: [503, 'this replica is behind, and makes no progress'],

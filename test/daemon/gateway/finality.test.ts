@@ -59,10 +59,15 @@ t.test('CHP-11: a member is not told to skip the blocks that this node has skipp
   t.equal(await endOfStream(), 'draining', 'but not while it may still get them');
 });
 
-for (const cause of [null, 'observer-cut-off', 'catching-up'])
-  t.test(`refusals that follow from the chain, at a node that is ${cause ?? 'ready'}`, async (t) => {
+for (const [state, cause, trouble] of [
+  ['ready', null, {}],
+  ['cut off', 'observer-cut-off', CUT_OFF],
+  ['waiting for its own grant', 'observer-cut-off', { isReadRefused: true }],
+  ['behind', 'catching-up', {}],
+] as const)
+  t.test(`refusals that follow from the chain, at a node that is ${state}`, async (t) => {
     const { replica, url, client } = await world(t, {
-      trouble: () => (cause === 'observer-cut-off' ? CUT_OFF : {}),
+      trouble: () => trouble,
       mayRead: () => false,
       app: { admit: () => ({ refused: 'no-account' }), streamStatements() {} } as never,
       parameters: { transactionBytesMax: 100 },
