@@ -267,7 +267,7 @@ const remedies: Record<ConfigProblem['refused'], string> = {
   'genesis-unreadable': `Give the path of the genesis.json that all members of this network hold. ${genesisFromBackup}`,
   'genesis-invalid': `Take the genesis.json of the other members, byte for byte: its hash is the chain id. ${genesisFromBackup}`,
   'genesis-older': `Use the release that founded this network, or found a new one (docs/manual/upgrade.md). If the document is new, do not accept it. ${genesisFromBackup}`,
-  'config-genesis': `Make the config agree with the genesis document. ${configFromBackup} ${genesisFromBackup}`,
+  'config-genesis': `Start an observer or a future member with --observe. Otherwise make the config agree with the genesis document. ${configFromBackup} ${genesisFromBackup}`,
 };
 
 const recoveriesRemedy =
