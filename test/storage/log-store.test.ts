@@ -430,3 +430,26 @@ t.test('LOG-20: holds are bounded in number and length', async (t) => {
   t.same(pins.expireAndListHeights(20), [...Array(PIN_LIMITS.pinsMax).fill(10), 20]);
   t.same(pins.expireAndListHeights(20 + PIN_LIMITS.blocksMax), [20]);
 });
+
+t.test('LOG-8: a planned deletion spares the blocks that are asked for before its write', async (t) => {
+  const keepers = {
+    nobody: () => {},
+    pin: (log: LogStore) => log.pin(1, asHeight(10)),
+    application: (log: LogStore) => log.retainFrom(10),
+    chain: (log: LogStore) => log.retainAtLeast(100),
+  };
+  for (const [name, keep] of Object.entries(keepers)) {
+    const { log } = await open(new MemoryDisk());
+    await log.write([...decide(1, 10), checkpoint(10)]);
+    log.pruneBelow(15);
+    log.retainAtLeast(100);
+    await log.write([...decide(11, 20), checkpoint(20)]);
+    log.retainAtLeast(0);
+    await log.write(decide(21, 21));
+    await log.reclaim(); // waits for the plan
+
+    keep(log);
+    await log.write(decide(22, 22));
+    t.equal(log.lowest <= 10, name !== 'nobody', name);
+  }
+});

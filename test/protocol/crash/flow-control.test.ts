@@ -5,7 +5,10 @@ import t from 'tap';
 import { SimClient } from '../../../lab/sim/users/clients.ts';
 import { Cluster } from '../../../lab/sim/world/cluster.ts';
 import type { Protocol } from '../../../protocol/base/modes.ts';
+import { asWallTime } from '../../../protocol/base/types.ts';
+import { discardSentUpTo, recordValueChosen, recordValueSent } from '../../../protocol/crash/flow-control.ts';
 import type { ReplicaMessage } from '../../../protocol/wire/replica-messages.ts';
+import { stateOf } from '../../support/core/crash-solo.ts';
 import { overload } from '../../support/core/overload.ts';
 import { T } from '../../support/core/solo.ts';
 
@@ -91,3 +94,21 @@ t.test(
     t.notOk(byKind.has('blocks'));
   },
 );
+
+t.test('LINK-10: a value that is sent again takes its room once, and its delay is not measured', async (t) => {
+  const s = stateOf();
+  const { window } = s.feed;
+  const value = s.chainState.build([], { bundles: [], time: asWallTime(0), proposer: s.self })!.block;
+  recordValueSent(s, value);
+  const { bytes } = window;
+
+  recordValueSent(s, value, false);
+  recordValueChosen(s, value);
+  t.strictSame([window.bytes, window.baseMs, s.feed.busy.bytes], [bytes, null, 0]);
+  discardSentUpTo(s, value.header.height);
+  t.equal(window.bytes, 0);
+
+  recordValueSent(s, value);
+  recordValueChosen(s, value);
+  t.strictSame([window.bytes, s.feed.busy.bytes], [0, bytes], 'the delay of a new value is measured');
+});
