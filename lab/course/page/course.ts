@@ -483,7 +483,7 @@ export const CHAPTERS: readonly Chapter[] = [
         pbft('3, 4.2'),
         four,
         [80, 236],
-        '**PBFT** takes four replicas, and waits for three signed votes, since one may stay silent. Its leader, the **primary**, votes with a **pre-prepare**, and tries the same lie. The **followers** vote with a prepare.',
+        '**PBFT** takes four replicas, and waits for three signed votes, since one may stay silent. Its leader, the **primary**, votes with a **pre-prepare**, and tries the same lie. The followers vote with a prepare.',
         'tally',
       ),
       real(
