@@ -98,7 +98,7 @@ export class Reporter {
   readonly service: ServiceMeter;
   readonly health: HealthMonitor;
   /** The health status for this node's users, as of the last second. */
-  nodeCode: ServiceCode | undefined;
+  nodeCode: ServiceCode | undefined = 'unknown';
   draining = false;
   readonly #parts: ReporterParts;
   readonly #unsubscribe: () => void;
@@ -281,7 +281,7 @@ export class Reporter {
     const ofApp = { app: app?.trouble ?? undefined, state: app?.progress ?? null };
     return {
       explanation: replica.explain(),
-      service: { ...this.#measured, activity: this.service.activity },
+      service: { ...this.#measured, activity: this.service.activity, quietMs: this.service.quietMs },
       draining: this.draining,
       damage: tokens?.areLost ? [...(damage?.all ?? []), LOST_TOKENS] : damage?.all,
       duplicates: duplicates?.(),

@@ -102,6 +102,11 @@ export class ServiceMeter {
     this.#orderedAt = this.#now();
   }
 
+  /** The time since the last block with submissions. Null if none has been decided since the start. */
+  get quietMs(): number | null {
+    return this.#orderedAt === null ? null : Math.round(this.#now() - this.#orderedAt);
+  }
+
   onTimerThrew(): void {
     this.#timerThrewAt = this.#now();
     this.#meter.count('synod_user_requests_total', { kind: 'outcome', result: 'timer-threw' });
@@ -179,7 +184,7 @@ export class ServiceMeter {
     return {
       waitingMs,
       activity: this.activity,
-      quietMs: this.#orderedAt === null ? null : Math.round(now - this.#orderedAt),
+      quietMs: this.quietMs,
       writeMs: Math.max(...this.#writes.map(({ ms }) => ms)),
       requests: [...this.#latencies].map(([kind, { latest, usualMs }]) => ({
         kind,

@@ -519,7 +519,7 @@ t.test('HTTP: reads', async (t) => {
 t.test('HTTP: /readyz reports why the node is not ready, and /v1/status reports its position', async (t) => {
   const { replica, url, http } = await world(t);
   const calm = replica.explanation;
-  t.match((await ask(`${url}/readyz`)).body, { ready: true, height: 0 });
+  t.match((await ask(`${url}/readyz`)).body, { ready: true, height: 0, health: String });
   const away = calm.peers.map((peer, i) => ({ ...peer, connected: i === 0 }));
   const since = asMillis(calm.at - 400);
   const wait = {
@@ -1184,4 +1184,12 @@ t.test('HTTP: long searches for unknown bundles do not keep others from reading 
   t.equal((await ask(`${url}/v1/blocks/1`)).status, 200);
   searchEnd.open();
   await Promise.all(answers);
+});
+
+t.test('HTTP: /v1/why knows of a block at once, also in the first second of a node', async (t) => {
+  const { replica, url } = await world(t);
+  t.match((await ask(`${url}/v1/why`)).body, { service: { quietMs: null } });
+
+  await replica.decide([[bundleOf()]]);
+  t.match((await ask(`${url}/v1/why`)).body, { service: { quietMs: Number } });
 });
