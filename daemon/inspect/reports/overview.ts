@@ -92,7 +92,7 @@ const isServing = ({ code }: HealthAssessment): boolean => code === 'idle' || co
 function withFailingMembers(assessment: HealthAssessment, who: readonly string[]): HealthAssessment {
   if (who.length === 0 || !isServing(assessment)) return assessment;
 
-  const words = `${joinNames(who)} ${who.length === 1 ? 'reports that its' : 'report that their'} own users fail`;
+  const words = `${joinNames(who)} ${who.length === 1 ? 'reports that its' : 'report that their'} users fail`;
   const cause = findingToCause(
     { code: 'users-fail', who: [...who], words },
     `run \`synod why\` in the folder of ${who[0]}`,
