@@ -129,7 +129,7 @@ t.test('[KEY-6] every place that starts Node forbids the debugger', async (t) =>
     )
     .filter((path) => path.endsWith('.ts') && /node:(child_process|cluster)/.test(textOf(path)));
   const calls = sources.flatMap((path) =>
-    [...textOf(path).matchAll(/(?<![.\w])(?:fork|spawn|exec|execFile)(?:Sync)?\(\s*([^,]+),[^;]*/g)].map(
+    [...textOf(path).matchAll(/(?<![.\w])(?:fork|spawn|exec|execFile)(?:Sync|\))?\(\s*([^,]+),[^;]*/g)].map(
       ([call, command]) => ({ path, call, command }),
     ),
   );
@@ -152,9 +152,12 @@ t.test('[KEY-6] every place that starts Node forbids the debugger', async (t) =>
       "'cometbft'",
       "'flock'",
       "'/bin/sh'",
+      "'/bin/sh'",
+      'command!',
     ].sort(),
     'the other programs are not Node',
   );
+  t.match(textOf('cli/shared/cluster.ts'), /const commandOf[^;]*debuggerOption/, 'the source of `command!`');
   for (const launcher of ['deploy/synod.sh', 'cli/main.ts'])
     t.match(textOf(launcher), new RegExp(`node"? ${NO_DEBUGGER}`));
   // project/setup.test.ts checks that the scripts of package.json start their programs with this option.
