@@ -60,7 +60,9 @@ function carry(from: Socket, to: Socket, uplink: Uplink, delayMs: number): void 
     return queuedMs;
   };
   const pump = async () => {
-    for await (const chunk of from.iterator({ destroyOnReturn: false })) {
+    for await (const first of from.iterator({ destroyOnReturn: false })) {
+      // TCP sends all waiting bytes together. If each small write queued alone, votes would fall ever further behind.
+      const chunk: Buffer = from.readableLength > 0 ? Buffer.concat([first, from.read(from.readableLength)]) : first;
       for (let at = 0; at < chunk.length; at += SHAPE.pieceBytes) {
         const piece = chunk.subarray(at, at + SHAPE.pieceBytes);
         const queuedMs = afterUplink(piece.length, () => to.write(piece));
