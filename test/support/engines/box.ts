@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { hash } from 'node:crypto';
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { projectPath } from '../../../daemon/process/project-files.ts';
@@ -21,7 +22,9 @@ export class Box {
   constructor(scratch: string) {
     // The box has no network, from which the Dockerfile could install this library.
     const debian = plainDebian('bookworm', ['libatomic1']);
-    const programs = join(dirname(debian), `engines-${process.arch}`);
+    // A changed script fetches anew.
+    const edition = hash('sha256', readFileSync(engineScript('fetch'))).slice(0, 12);
+    const programs = join(dirname(debian), `engines-${process.arch}-${edition}`);
     if (!existsSync(programs)) execFileSync('bash', [engineScript('fetch'), programs, debianMirror()]);
     this.work = join(scratch, 'shared');
     mkdirSync(this.work);

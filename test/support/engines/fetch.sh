@@ -13,7 +13,7 @@ get=(apt-get -qq -y -o "Dir::State::Lists=$draft/lists" -o "Dir::State::Status=$
 "${get[@]}" update
 "${get[@]}" --download-only --no-install-recommends install docker.io docker-cli docker-buildx docker-compose containerd \
   runc iptables containernetworking-plugins iproute2 bash dash coreutils findutils grep sed tar mount util-linux openssl curl \
-  libstdc++6
+  libstdc++6 libatomic1
 for name in bin sbin lib lib64; do ln -s "usr/$name" "root/$name"; done
 for package in archives/*.deb; do dpkg-deb --fsys-tarfile "$package" | tar -x --keep-directory-symlink -C root; done
 for name in ip{,6}tables{,-save,-restore}; do ln -s xtables-nft-multi "root/usr/sbin/$name"; done
