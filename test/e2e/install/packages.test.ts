@@ -130,7 +130,7 @@ t.test('the links in the README of each package lead to its own files', async (t
   for (const name of ['synod', 'synod-client']) {
     const path = join(root, name, 'node_modules', name, 'README.md');
     const text = readFileSync(path, 'utf8');
-    t.match(text, '](docs/manual/found-a-network.md');
+    t.match(text, '](docs/manual/own-ledger.md');
     t.strictSame(deadReferences({ path, text }), []);
   }
 });
