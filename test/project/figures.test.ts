@@ -6,6 +6,7 @@ import { readFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
+import { setTimeout } from 'node:timers/promises';
 import t from 'tap';
 import { projectPath } from '../../daemon/process/project-files.ts';
 import { drawResults } from '../../lab/bench/figures.ts';
@@ -100,4 +101,19 @@ t.test("the relay keeps a stream whole, and charges it to its sender's uplink", 
   t.ok(sent.equals(await buffer(connect(await relayTo(target, dialer, listener, 5)))));
   const charged = [byDialer, byListener].map((calls) => calls().reduce((sum, { args }) => sum + Number(args[0]), 0));
   t.strictSame(charged, [0, sent.length]);
+});
+
+t.test('the relay joins the small writes that wait for a full uplink', async (t) => {
+  const writes = 30;
+  const server = createServer({ noDelay: true }, async (socket) => {
+    for (let i = 0; i < writes; i++) socket.write(await setTimeout(1, 'x'));
+    socket.end();
+  });
+  t.teardown(() => server.close());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const listener = new Uplink(1);
+  const queued = t.capture(listener, 'queue', () => SHAPE.queueMs + 300);
+  const target = { host: '127.0.0.1', port: (server.address() as AddressInfo).port };
+  t.equal((await buffer(connect(await relayTo(target, new Uplink(1), listener, 0)))).length, writes);
+  t.ok(queued().length < writes / 2);
 });
