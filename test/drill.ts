@@ -26,7 +26,7 @@ const [, first, last = first, jobs = availableParallelism()] =
 const count = Number(last) - Number(first) + 1;
 if (!(count > 0)) refuse(USAGE);
 const obstacle = whyNoHosts() || whyNoRelease() || whyNoServices();
-if (obstacle) refuse(`The drill cannot run here: ${obstacle}. See CONTRIBUTING.md.`);
+if (obstacle) refuse(`The drill cannot run here: ${obstacle}. See test/README.md.`);
 
 const folder = mkdtempSync(join(tmpdir(), 'synod-drills-'));
 const shared = join(folder, 'shared');

@@ -102,7 +102,7 @@ async function main(): Promise<number> {
   if (report.length > 0) console.log(`\n${report.slice(0, failuresShownMax).join('\n\n')}`);
   if (report.length > failuresShownMax) console.log(`\n... and ${report.length - failuresShownMax} more failures`);
   if (suite === 'short')
-    console.log(`\nLeft out: ${all.length - files.length} slow files. CONTRIBUTING.md has their commands.`);
+    console.log(`\nLeft out: ${all.length - files.length} slow files. test/README.md has their commands.`);
   const sum = (key: 'tests' | 'passed' | 'processorSeconds', jobs = [...outcomes.keys()]) =>
     Math.round(jobs.reduce((total, job) => total + (outcomes.get(job)?.[key] ?? 0), 0));
   console.log(`\n${Math.round(process.uptime())} s${processorTime(sum('processorSeconds'))}`);

@@ -1,6 +1,6 @@
 # Builds and publishes a release when a tag such as v1.2.3 is pushed: the archives for Linux x64 and arm64, the npm
 # tarballs and the container image, with checksums, bills of materials and signed provenance.
-# The tests run the steps with the ids `archive`, `checksums` and `image`. CONTRIBUTING.md says what has never run.
+# The tests run the steps with the ids `archive`, `checksums` and `image`. test/README.md says what has never run.
 name: Release
 
 on:

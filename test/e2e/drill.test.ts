@@ -1,4 +1,4 @@
-// The drill: a consortium with everything switched on lives through bad days, by the documents alone (CONTRIBUTING.md,
+// The drill: a consortium with everything switched on lives through bad days, by the documents alone (test/README.md,
 // "The drill"). Its hosts are namespaces with a real systemd, and install the real release.
 // Users come through HAProxy, Prometheus has our rules, and a witness compares what synod says with what users get.
 // Suite: release, alone.

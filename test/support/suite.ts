@@ -1,4 +1,4 @@
-// Reads when a test file runs, from its name and from the `Suite:` line of its header. CONTRIBUTING.md lists the marks.
+// Reads when a test file runs, from its name and from the `Suite:` line of its header. test/README.md lists the marks.
 //
 // There are four suites, and together they run every test:
 //   short     `npm test`
@@ -47,7 +47,7 @@ export function readMarks(name: string, source: string): TestFile {
   const marks = /^\/\/ Suite: (.*?)\.?$/m.exec(source)?.[1]?.split(', ') ?? [];
   const unknown = marks.find((mark) => !knownMark.test(mark));
   if (unknown !== undefined)
-    throw new Error(`test/${name}.test.ts: unknown mark "${unknown}". CONTRIBUTING.md lists the marks.`);
+    throw new Error(`test/${name}.test.ts: unknown mark "${unknown}". test/README.md lists the marks.`);
   const suites = suitesOf(name, marks);
   return {
     name,
