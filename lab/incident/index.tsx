@@ -160,10 +160,10 @@ function useDrop(onDrop: (data: DataTransfer) => void): boolean {
     const stop = new AbortController();
     const handle = (event: DragEvent) => {
       event.preventDefault();
-      setOver(event.type === 'dragover');
+      setOver(event.type === 'dragenter' || event.type === 'dragover');
       if (event.type === 'drop' && event.dataTransfer !== null) onDrop(event.dataTransfer);
     };
-    for (const type of ['dragover', 'dragleave', 'drop'] as const)
+    for (const type of ['dragenter', 'dragover', 'dragleave', 'drop'] as const)
       addEventListener(type, handle, { signal: stop.signal });
     return () => stop.abort();
   }, [onDrop]);

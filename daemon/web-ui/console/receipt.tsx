@@ -86,10 +86,12 @@ async function runCheck({ proof, genesis }: ProofCheck): Promise<VerifierResult 
 
 /** Returns the handlers with which an element takes a dropped file. The innermost such element gets the file. */
 export function fileDropHandlers(onFile: (file: File) => void) {
+  const allowDrop = (event: DragEvent): void => {
+    if (event.dataTransfer?.types.includes('Files')) event.preventDefault();
+  };
   return {
-    onDragOver(event: DragEvent) {
-      if (event.dataTransfer?.types.includes('Files')) event.preventDefault();
-    },
+    onDragEnter: allowDrop,
+    onDragOver: allowDrop,
     onDrop(event: DragEvent) {
       const file = event.dataTransfer?.files[0];
       if (file === undefined) return;

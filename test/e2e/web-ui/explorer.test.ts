@@ -11,7 +11,7 @@ import { toHex } from '../../../crypto/bytes.ts';
 import { EVENT_LIMITS } from '../../../daemon/http/events.ts';
 import { modulePath } from '../../../daemon/process/project-files.ts';
 import { copyForgedLog, forgeBlocks } from '../../../lab/bench/harness/forge.ts';
-import { launchBrowser } from '../../support/browser.ts';
+import { dropFiles, launchBrowser } from '../../support/browser.ts';
 import { eventually, PATIENCE_MS } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { Program } from '../../support/program.ts';
@@ -150,10 +150,7 @@ t.test('a long chain without an application', async (t) => {
   const note = page.getByText('Every proof starts from');
   await note.scrollIntoViewIfNeeded();
   const { x, y } = (await note.boundingBox())!;
-  const devTools = await context.newCDPSession(page);
-  const data = { items: [], files: [join(network, 'genesis.json')], dragOperationsMask: 1 };
-  for (const type of ['dragEnter', 'dragOver', 'drop'] as const)
-    await devTools.send('Input.dispatchDragEvent', { type, x: x + 20, y: y + 10, data });
+  await dropFiles(page, [join(network, 'genesis.json')], { x: x + 20, y: y + 10 });
   await shows(/Block 1101.*starts from your genesis document/);
 
   step(t, 'the console leads to an old transaction, and keeps its hash');

@@ -8,7 +8,7 @@ import axe from 'axe-core';
 import type { Page } from 'playwright-core';
 import t from 'tap';
 import { modulePath, projectPath } from '../../../daemon/process/project-files.ts';
-import { launchBrowser } from '../../support/browser.ts';
+import { dropFiles, launchBrowser } from '../../support/browser.ts';
 import { eventually } from '../../support/eventually.ts';
 import { npmRunSim, Program } from '../../support/program.ts';
 import { recordOutage } from '../../support/recordings.ts';
@@ -40,14 +40,7 @@ async function openPage(url: string, width = 1_280): Promise<Page> {
   return page;
 }
 
-/** Drops as a file manager does. An event made by a script holds no folders, and has other rights. */
-async function drop(page: Page, files: string[]): Promise<void> {
-  const session = await page.context().newCDPSession(page);
-  const data = { items: [], files, dragOperationsMask: 1 };
-  for (const type of ['dragEnter', 'dragOver', 'drop'] as const)
-    await session.send('Input.dispatchDragEvent', { type, x: 150, y: 200, data });
-}
-
+const drop = (page: Page, files: string[]) => dropFiles(page, files, { x: 150, y: 200 });
 const replayed = (page: Page, replicas: number) => page.getByText(`steps of ${replicas} replica`).waitFor();
 
 for (const [name, url] of Object.entries(urls))

@@ -6,7 +6,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Locator } from 'playwright-core';
 import t from 'tap';
-import { launchBrowser } from '../../support/browser.ts';
+import { dropFiles, launchBrowser } from '../../support/browser.ts';
 import { PATIENCE_MS } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
 import { synod } from '../../support/program.ts';
@@ -80,7 +80,6 @@ for (const width of [1280, 390])
     page.setDefaultTimeout(PATIENCE_MS);
     const faults: string[] = [];
     page.on('pageerror', (error) => faults.push(String(error)));
-    const devTools = await page.context().newCDPSession(page);
 
     const card = page.getByRole('region', { name: 'Check a proof' });
     const status = card.getByRole('status');
@@ -90,10 +89,7 @@ for (const width of [1280, 390])
     const drop = async (name: string, target: Locator) => {
       await target.scrollIntoViewIfNeeded();
       const box = (await target.boundingBox())!;
-      const place = { x: box.x + box.width / 2, y: box.y + box.height / 2 };
-      const data = { items: [], files: [pathOf(name)], dragOperationsMask: 1 };
-      for (const type of ['dragEnter', 'dragOver', 'drop'] as const)
-        await devTools.send('Input.dispatchDragEvent', { type, ...place, data });
+      await dropFiles(page, [pathOf(name)], { x: box.x + box.width / 2, y: box.y + box.height / 2 });
     };
     const inspect = async (name: string) => {
       const { SYNOD_SCREENSHOTS: folder } = process.env;
