@@ -18,3 +18,5 @@ cases.add('[DMG-9] a disk is rolled back', days.rolledBackDisk(member));
 for (const node of [member, OBSERVER]) cases.add(`${node}: the log is of another history`, days.forkedLog(node));
 cases.addPrerequisite('the quorum is lost', days.lostQuorum(['node-0', 'node-1']));
 cases.addForEachWay('the files of a recovery', (way) => days.harmedFiles(member, 'recovered', way));
+for (const to of ['hex', 'no hex'] as const)
+  cases.add(`the hash of a recovery has changed to ${to}`, days.changedRecoveryHash(member, to));

@@ -84,6 +84,17 @@ export const lostFile = (node: string, path: string): Case => ({
   harm: (site) => harmFiles(site, node, [entryOf(path)!], 'lost'),
 });
 
+/** Replaces the first digit of a recovery's hash. A flipped bit only sometimes leaves hex, which has another error. */
+export const changedRecoveryHash = (node: string, to: 'hex' | 'no hex'): Case => ({
+  nodes: [node],
+  harm(site) {
+    const hashes = readFileSync(site.path(node, 'recoveries'), 'utf8');
+    const otherDigit = hashes.startsWith('0') ? '1' : '0';
+    writeFileSync(site.path(node, 'recoveries'), (to === 'hex' ? otherDigit : 'g') + hashes.slice(1));
+    site.facts.harmed.add(`${node}/recoveries`);
+  },
+});
+
 export const readOnlyMount = (node: string, folder: string): Case => ({
   nodes: [node],
   harm: (site) => site.facts.readOnlyMounts.set(node, site.path(node, folder)),

@@ -135,6 +135,7 @@ function namedFileOf(reading: Reading): string {
   if (/the config is/.test(clause)) return site.path(node, 'config.json');
   if (/genesis\.json is/.test(clause)) return site.path(node, 'genesis.json');
   if (/key file is/.test(clause)) return site.keyFileOf(node);
+  if (/the file `recoveries` is/.test(clause)) return site.path(node, 'recoveries');
   const damaged = /operator's file of \S+ is damaged \((\S+)\)/.exec(text)?.[1];
   return damaged === undefined ? firstPathIn(reading) : site.path(node, damaged);
 }
