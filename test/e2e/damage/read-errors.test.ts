@@ -1,10 +1,13 @@
 // Real nodes on a disk that cannot read some sectors. storage/read-errors tries every sector, and every error.
 // Suite: wide.
 
+import assert from 'node:assert/strict';
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import t from 'tap';
 import { isTable } from '../../../storage/damage/engine-files.ts';
 import { listDamagedCopies } from '../../../storage/damage/preserve-files.ts';
+import { openStore } from '../../../storage/open.ts';
 import { backends } from '../../support/backends.ts';
 import { DamageNet, filesIn, harms } from '../../support/chaos/damage-net.ts';
 import { lacksMockDisk, mountMockDisk, SECTOR_BYTES } from '../../support/chaos/mock-disk.ts';
@@ -36,14 +39,17 @@ async function orderBlocks(net: DamageNet) {
   return { marked, head };
 }
 
-/** Restarts the patient, which turns its write-ahead log into a table. Returns the table that has MARK. */
+/**
+ * Opens the patient's engine, which turns its write-ahead log into a table. Returns the table that has MARK.
+ * A node that stops during its start would keep a hard link to that log, and later heal from it.
+ */
 async function moveBlocksIntoTable(net: DamageNet): Promise<string> {
-  net.start(patient);
-  await eventually('the node answers', () => net.status(patient));
-  await net.stop(patient);
+  const log = net.path(patient, 'data/log');
+  await (await openStore(log)).close();
 
-  const tables = filesIn(net.path(patient)).filter(isTable);
-  return tables.map((file) => net.path(patient, file)).find((path) => readFileSync(path).includes(MARK))!;
+  const [table, ...copies] = filesIn(log).filter((file) => readFileSync(join(log, file)).includes(MARK));
+  assert(table !== undefined && isTable(table) && copies.length === 0, `${[table, ...copies]} have the block`);
+  return join(log, table);
 }
 
 for (const backend of backends)
