@@ -1,7 +1,7 @@
 // The state of the lanes: the batches that this replica holds or lacks, and what each member has reported about them.
 // lanes.ts explains the design and its words. This state is in memory only, and agreement does not depend on it.
 
-import type { Epoch, Hex, Millis, ReplicaId } from '../base/types.ts';
+import type { Epoch, Height, Hex, Millis, ReplicaId } from '../base/types.ts';
 import type { SignedBundle } from '../chain/bundle.ts';
 import type { BatchName, BundleBatch, Verified } from '../wire/replica-messages.ts';
 
@@ -29,7 +29,7 @@ export type BatchStage =
   | 'queued'
   /** [LANE-8] Settled, and the primary owes it. Its clock runs from `dueAt`. */
   | 'due'
-  /** [LANE-9] Settled, and the primary owes it no more: no bundle was orderable, or it was due for too long. */
+  /** [LANE-9] Settled, and the primary owes it no more: no bundle was orderable, or the peers may have lost it. */
   | 'stuck'
   /** [LANE-2] Settled, with nothing left to order. It leaves the lane, and stays in the store for late wants. */
   | 'finished';
@@ -105,6 +105,8 @@ export class Lanes {
   number = 0;
   /** [LANE-9] Own bundles of stuck or lost batches, with the time and their session's gap when they got stuck. */
   parked = new Map<Hex, { readonly bundle: SignedBundle; readonly at: Millis; readonly gap: number }>();
+  /** [LANE-9] The first due batch of the own lane, with the time and the height at which a heartbeat found it so. */
+  firstOwnDue: { readonly name: BatchName; readonly at: Millis; readonly height: Height } | null = null;
   /** When the batches must be looked at again. Any new batch or report sets this to 0. */
   reviewAt = 0;
   /** [LANE-15] Counts the reviews. A block that lacked credit can have gained some only in a later review. */

@@ -51,7 +51,7 @@ import { LayoutWriter } from '../base/layout.ts';
 import { hexOf, plus, type ReplicaId } from '../base/types.ts';
 import { hasExpired, type SignedBundle } from '../chain/bundle.ts';
 import { memoryCostOf } from '../engine/mempool-limits.ts';
-import { batchBytes, minUplinkRate } from '../engine/paths.ts';
+import { batchBytes, livePeers, minUplinkRate } from '../engine/paths.ts';
 import { blockShareOf, enqueueForSending, peerQuotaFraction } from '../engine/send-queue.ts';
 import { decodeControl } from '../epoch/control.ts';
 import type { EpochDocument } from '../epoch/document.ts';
@@ -394,7 +394,10 @@ export function sweepLanes(s: PbftState): void {
 
   // To a replica that is behind, valid bundles look too early. So only a replica that has caught up judges them.
   const isCaughtUp = s.catchUp.trustedHeight(s) <= s.chainState.height + s.parameters.window;
-  if (isCaughtUp) for (const { id } of s.members) markStuckBatches(s, id);
+  if (isCaughtUp) {
+    for (const { id } of s.members) markStuckBatches(s, id);
+    markLostBatchesStuck(s);
+  }
 
   for (const [name, { at }] of lanes.missing)
     if (isOlderThanTimeouts(s, at, KEPT_TIMEOUTS.unsettled)) forgetMissingBatch(s, name);
@@ -470,6 +473,34 @@ function markStuckBatches(s: PbftState, owner: ReplicaId): void {
     if (!isStuck && (batch.owedBundles.length === 0 || isOlderThanTimeouts(s, dueAt, DUE_TIMEOUTS_MAX)))
       markBatchStuck(s, batch);
   }
+}
+
+/**
+ * [LANE-9] Gives up the own settled batches that the peers have lost, so that their bundles leave again.
+ *
+ * In an outage a batch can settle at its owner alone. The peers then drop it, none wants it, and its owner may not
+ * relay it (LANE-11). A peer reports a due batch again in each T, so its silence shows the loss. The batches behind the
+ * first are not reported again, but they would each cost another T.
+ */
+function markLostBatchesStuck(s: PbftState): void {
+  const { lanes, peers } = s;
+  const waiting = batchesOf(s, s.self).filter((batch) => ['due', 'queued'].includes(stageOf(s, batch)));
+  const [first] = waiting;
+  if (first?.name !== lanes.firstOwnDue?.name)
+    lanes.firstOwnDue = first === undefined ? null : { name: first.name, at: s.now, height: s.chainState.height };
+  if (first === undefined || lanes.firstOwnDue === null) return;
+
+  const { at, height } = lanes.firstOwnDue;
+  if (!isOlderThanTimeouts(s, Math.max(at, lanes.excusedUntil), 1)) return;
+
+  // At a peer that is behind, an earlier batch may still be due.
+  const witnesses = livePeers(s).filter((peer) => (peers.get(peer)?.status?.height ?? -1) >= height);
+  // A report promises the batch only for this long (LANE-3).
+  const isLost = ({ reportedAt, storedAt }: HeldBatch): boolean =>
+    witnesses.filter((peer) => isOlderThanTimeouts(s, reportedAt.get(peer) ?? storedAt, FRESH_TIMEOUTS.settles))
+      .length > s.quorums.f;
+
+  if (isLost(first)) for (const batch of waiting.filter(isLost)) markBatchStuck(s, batch);
 }
 
 /** True if the batch has been stored for as long as its state requires. */

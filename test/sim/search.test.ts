@@ -120,6 +120,13 @@ if (runsIn('long')) {
     t.match(attackIn({ ambush: -1 }), /^ambush: a whole number/);
   });
 
+  t.test(
+    '[LANE-9] a standstill ends in time, although an outage has settled batches at their owner alone',
+    async (t) => {
+      t.equal(describeFinding(playTask({ ambush: 806_785_891 })), '');
+    },
+  );
+
   t.test('the same ambush goes the same way', async (t) => {
     const [first, second] = [1, 2].map(() => {
       const lines: string[] = [];

@@ -2,10 +2,10 @@
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
-import { asHeight, asMillis, asReplicaId, asView } from '../../../protocol/base/types.ts';
+import { asHeight, asMillis, asReplicaId, asView, hexOf } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
-import type { BundleBatch } from '../../../protocol/wire/replica-messages.ts';
+import type { BatchName, BundleBatch } from '../../../protocol/wire/replica-messages.ts';
 import {
   batch,
   batchesIn,
@@ -124,6 +124,55 @@ t.test('[LANE-9] [REQ-2] when its gap has closed, a bundle is sent once more, an
     t.equal([decide(solo, second!), solo.wait(3 * T)].flatMap(batchesIn).length, 1);
     t.ok((pace(solo).owedSince ?? 0) >= closedAt);
   }
+});
+
+/** Settles one own batch for each bundle. Returns their names. */
+function settleOwn(solo: Solo, bundles: readonly SignedBundle[]): BatchName[] {
+  return bundles.flatMap((bundle) => {
+    const sent = [solo.all(...submitted(bundle)), solo.wait(50)].flatMap(batchesIn);
+    const names = [batchName(solo.self, sent[0]!)];
+    solo.all(...solo.reports(solo.others, { passed: names }));
+    return names;
+  });
+}
+
+/** Returns the digests of the bundles that leave in this time. In each T, the `holders` report these batches. */
+function sentWithin(solo: Solo, timeouts: number, holders: number[], passed: BatchName[], ahead = {}): Set<string> {
+  const outs = Array.from({ length: timeouts }, () => [
+    solo.all(...solo.reports(holders, { passed })),
+    solo.wait(T, { ahead }),
+  ]);
+  const batches = outs.flat().flatMap(batchesIn);
+  return new Set(batches.flatMap(({ bundles }) => bundles.map(({ digest }) => hexOf(digest))));
+}
+
+t.test('[LANE-9] an owner sends the bundles of all settled batches again that its peers have lost', async (t) => {
+  const solo = near({ parameters: { blockBundlesMax: 1 } });
+  const bundles = several(solo, 3);
+  solo.all(...solo.reports(solo.others, { passed: settleOwn(solo, bundles) }));
+  t.equal(sentWithin(solo, 11, [], []).size, 0, 'a report is good for 10 T');
+  t.strictSame(sentWithin(solo, 2, [], []), new Set(bundles.map(({ digest }) => hexOf(digest))));
+});
+
+t.test('[LANE-9] f silent peers, or peers that are behind, do not make a batch lost', async (t) => {
+  const withLiar = near({ parameters: { blockBundlesMax: 1 } });
+  const [first] = settleOwn(withLiar, several(withLiar, 3));
+  t.equal(sentWithin(withLiar, 30, [0, 1], [first!]).size, 0, 'nobody reports the queued batches again');
+
+  const ahead = near();
+  decide(ahead, sized(ahead));
+  settleOwn(ahead, [sized(ahead)]);
+  t.equal(sentWithin(ahead, 30, [], [], { height: asHeight(0) }).size, 0);
+});
+
+t.test('[LANE-9] a batch that was queued for long has T for its next reports', async (t) => {
+  const solo = near({ parameters: { blockBundlesMax: 1 } });
+  const bundles = several(solo, 2);
+  const [first, second] = settleOwn(solo, bundles);
+  sentWithin(solo, 15, solo.others, [first!]);
+  decide(solo, bundles[0]!);
+  solo.wait(T - 50);
+  t.equal(sentWithin(solo, 5, solo.others, [second!]).size, 0);
 });
 
 t.test('[EPO-15] lanes outlast a single-operator change, but not the batches under a replaced key', async (t) => {
