@@ -67,7 +67,7 @@ const LANE_SIZE = { windowsOfAll: 4, blocksMin: 2 } as const;
  * honest members, which have five shares each. So passed batches add less than ten shares to those five.
  */
 const LANE_SHARES = { wanted: 4, passed: 15 } as const;
-/** [LANE-3] The most entries that a heartbeat repeats, and the most wants in one report. */
+/** [LANE-3] The most entries of each kind that a heartbeat repeats, and the most wants in one report. */
 const REPORTED_MAX = { repeated: 8, wanted: 64 } as const;
 /**
  * [LANE-3] [LANE-5] In T. A member reports an unsettled batch only in the first half of the time for which it keeps the
@@ -242,14 +242,22 @@ export function fullLaneReport(s: PbftState): ReportedNames {
   };
 }
 
-/** [LANE-3] At each heartbeat: reports a few batches again that have been unsettled or due for a while. */
+/**
+ * [LANE-3] At each heartbeat: reports a few batches again that have been unsettled or due for a while.
+ *
+ * An owner takes silence about its first due batch for a loss (LANE-9), and a faulty member can make hundreds of other
+ * batches wait for their turn. So the first due batches also have a turn of their own.
+ */
 export function retransmitLaneReport(s: PbftState): void {
   const stale = reportableBatches(s).filter(
     (batch) => isOlderThanTimeouts(s, batch.announcedAt, 1) && (batch.dueAt !== null || !isBatchSettled(s, batch)),
   );
   stale.sort((a, b) => a.announcedAt - b.announcedAt);
 
-  for (const batch of stale.slice(0, REPORTED_MAX.repeated)) {
+  const firstDue = new Set(s.members.map(({ id }) => batchesOf(s, id).find(({ dueAt }) => dueAt !== null)));
+  const turns = [stale, stale.filter((batch) => firstDue.has(batch))];
+
+  for (const batch of new Set(turns.flatMap((batches) => batches.slice(0, REPORTED_MAX.repeated)))) {
     batch.announcedAt = s.now;
     addToLaneReport(s, batch);
 

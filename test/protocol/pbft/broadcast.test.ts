@@ -199,6 +199,22 @@ t.test('[LANE-3] an open report is repeated on a new connection, and after a whi
     t.strictSame([reported(out, 'held'), reported(out, 'passed')], [held, passed]);
 });
 
+t.test('[LANE-3] [LANE-9] a crowd of batches does not delay the report of a first due batch', async (t) => {
+  const solo = near();
+  const bundles = [sized(solo)];
+  for (let i = 0; i < 200; i++) receive(solo, 2, bundles);
+  solo.wait(100);
+  const name = receive(solo, 1);
+  solo.all(...solo.reports(solo.others, { passed: [name] }));
+  solo.wait(100);
+
+  for (const round of [1, 2, 3]) {
+    const out = solo.wait(T + 100);
+    t.strictSame(reported(out, 'passed'), [name], `round ${round}`);
+    t.ok(reported(out, 'held').length <= 6 * 8, 'the crowd gets eight entries in a heartbeat');
+  }
+});
+
 t.test('[LANE-3] [PACE-6] a stream of tiny batches causes few statuses', async (t) => {
   const solo = near();
   receive(solo, 1, [sized(solo, CREDIT)]);
