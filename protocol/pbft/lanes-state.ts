@@ -29,7 +29,7 @@ export type BatchStage =
   | 'queued'
   /** [LANE-8] Settled, and the primary owes it. Its clock runs from `dueAt`. */
   | 'due'
-  /** [LANE-9] Settled, and the primary owes it no more: no bundle was orderable, or the peers may have lost it. */
+  /** [LANE-9] Settled, and the primary owes it no more: no bundle was orderable, or it is lost or was due too long. */
   | 'stuck'
   /** [LANE-2] Settled, with nothing left to order. It leaves the lane, and stays in the store for late wants. */
   | 'finished';
@@ -105,8 +105,13 @@ export class Lanes {
   number = 0;
   /** [LANE-9] Own bundles of stuck or lost batches, with the time and their session's gap when they got stuck. */
   parked = new Map<Hex, { readonly bundle: SignedBundle; readonly at: Millis; readonly gap: number }>();
-  /** [LANE-9] The first due batch of the own lane, with the time and the height at which a heartbeat found it so. */
-  firstOwnDue: { readonly name: BatchName; readonly at: Millis; readonly height: Height } | null = null;
+  /** [LANE-9] The first due batch of the own lane, and the height at which a heartbeat found it so. */
+  firstOwnDue: {
+    readonly name: BatchName;
+    readonly height: Height;
+    /** By peer: since when each heartbeat has found it live, and at that height or above. */
+    readonly reachedAt: Map<ReplicaId, Millis>;
+  } | null = null;
   /** When the batches must be looked at again. Any new batch or report sets this to 0. */
   reviewAt = 0;
   /** [LANE-15] Counts the reviews. A block that lacked credit can have gained some only in a later review. */

@@ -38,7 +38,8 @@
 //     owner's room. So a member can fill only its own lane.
 //   - A batch is due at a replica only once, unless that replica restarts or has since retired thousands of others.
 //   - Lanes do not depend on the view, and are in memory only. After a restart the peers report their batches again.
-//   - Lateness sends no batch. A batch travels again only to a member that lacks it.
+//   - Lateness sends no batch. A batch travels again only to a member that lacks it. Its bundles leave in a new batch
+//     only if their owner has dropped it, or has found it stuck or lost (LANE-9).
 //
 // Example: of four members, node-3 sends 200 kB to all but node-2, which is more than the credit. node-2 hears that
 // node-0 and node-1 hold the batch, and wants it. They relay it, and pass it. Only then does the primary propose it.
@@ -416,7 +417,7 @@ export function sweepLanes(s: PbftState): void {
   updateLaneTimers(s);
 }
 
-/** [LANE-11] Remembers that the batch has had its turn. Every honest member sees it settled, and so retires it too. */
+/** [LANE-11] Remembers that the batch has had its turn. Unless it is lost, every honest member retires it too. */
 function retireBatch(s: PbftState, { owner, name }: HeldBatch): void {
   const { retired } = laneOf(s, owner);
   const [oldest = name] = retired;
@@ -479,22 +480,30 @@ function markStuckBatches(s: PbftState, owner: ReplicaId): void {
  * [LANE-9] Gives up the own settled batches that the peers have lost, so that their bundles leave again.
  *
  * In an outage a batch can settle at its owner alone. The peers then drop it, none wants it, and its owner may not
- * relay it (LANE-11). A peer reports a due batch again in each T, so its silence shows the loss. The batches behind the
- * first are not reported again, but they would each cost another T.
+ * relay it (LANE-11). A peer repeats the report of a lane's first due batch about once in T (LANE-3), so its silence
+ * shows the loss. Silence about a queued batch shows nothing, but a wait for its turn would cost another T for each.
  */
 function markLostBatchesStuck(s: PbftState): void {
   const { lanes, peers } = s;
   const waiting = batchesOf(s, s.self).filter((batch) => ['due', 'queued'].includes(stageOf(s, batch)));
   const [first] = waiting;
   if (first?.name !== lanes.firstOwnDue?.name)
-    lanes.firstOwnDue = first === undefined ? null : { name: first.name, at: s.now, height: s.chainState.height };
+    lanes.firstOwnDue =
+      first === undefined ? null : { name: first.name, height: s.chainState.height, reachedAt: new Map() };
   if (first === undefined || lanes.firstOwnDue === null) return;
 
-  const { at, height } = lanes.firstOwnDue;
-  if (!isOlderThanTimeouts(s, Math.max(at, lanes.excusedUntil), 1)) return;
+  // At a peer that is behind, an earlier batch may still be due. One that catches up or returns gets T to report.
+  const { height, reachedAt } = lanes.firstOwnDue;
+  const heightOf = (peer: ReplicaId) => peers.get(peer)?.status?.height ?? -1;
+  const reached = livePeers(s).filter((peer) => heightOf(peer) >= height);
+  for (const peer of reachedAt.keys()) if (!reached.includes(peer)) reachedAt.delete(peer);
+  for (const peer of reached) if (!reachedAt.has(peer)) reachedAt.set(peer, s.now);
 
-  // At a peer that is behind, an earlier batch may still be due.
-  const witnesses = livePeers(s).filter((peer) => (peers.get(peer)?.status?.height ?? -1) >= height);
+  // A peer that is ahead may have decided the batch.
+  const witnesses = [...reachedAt].flatMap(([peer, at]) =>
+    isOlderThanTimeouts(s, Math.max(at, lanes.excusedUntil), 1) && heightOf(peer) <= s.chainState.height ? peer : [],
+  );
+
   // A report promises the batch only for this long (LANE-3).
   const isLost = ({ reportedAt, storedAt }: HeldBatch): boolean =>
     witnesses.filter((peer) => isOlderThanTimeouts(s, reportedAt.get(peer) ?? storedAt, FRESH_TIMEOUTS.settles))

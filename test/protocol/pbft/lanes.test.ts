@@ -2,6 +2,7 @@
 
 import t from 'tap';
 import { native } from '../../../crypto/native.ts';
+import { pbftStateOf } from '../../../lab/sim/checks/lane-checks.ts';
 import { asHeight, asMillis, asReplicaId, asView, hexOf } from '../../../protocol/base/types.ts';
 import type { SignedBundle } from '../../../protocol/chain/bundle.ts';
 import { Pbft } from '../../../protocol/pbft/pbft.ts';
@@ -173,6 +174,42 @@ t.test('[LANE-9] a batch that was queued for long has T for its next reports', a
   decide(solo, bundles[0]!);
   solo.wait(T - 50);
   t.equal(sentWithin(solo, 5, solo.others, [second!]).size, 0);
+});
+
+t.test('[LANE-9] a peer has T for its report after it has reached the height, or has returned', async (t) => {
+  const absences = { behind: { ahead: { height: asHeight(0) } }, away: { alive: [0, 2] } };
+  for (const [name, absence] of Object.entries(absences)) {
+    // Member 0 lies by silence, and member 1 is honest.
+    const solo = near();
+    decide(solo, sized(solo));
+    const names = settleOwn(solo, [sized(solo)]);
+    solo.holders = []; // an acknowledgement would be a sign of life
+    for (let i = 0; i < 12; i++) {
+      solo.all(...solo.reports([2], { passed: names }));
+      solo.wait(T, absence);
+    }
+    solo.wait(T / 2);
+    t.equal(sentWithin(solo, 5, [1, 2], names).size, 0, name);
+  }
+});
+
+t.test('[LANE-9] peers that are ahead may have decided a batch, so their silence shows no loss', async (t) => {
+  const solo = near();
+  settleOwn(solo, [sized(solo)]);
+  t.equal(sentWithin(solo, 14, [], [], { height: asHeight(1) }).size, 0);
+});
+
+t.test('[LANE-9] a keyframe keeps the wait for the reports of a first due batch', async (t) => {
+  const solo = near();
+  settleOwn(solo, [sized(solo)]);
+  solo.wait(10 * T - 200);
+  const options = { genesis: solo.genesis, self: asReplicaId(solo.self), crypto: native };
+  const restored = Pbft.restore(options, solo.core.encodeKeyframe());
+  if ('refused' in restored) throw new Error(restored.problem);
+
+  const [before, after] = [solo.core, restored].map((core) => pbftStateOf(core)!.lanes.firstOwnDue);
+  t.equal(before?.reachedAt.size, 3);
+  t.strictSame(after, before);
 });
 
 t.test('[EPO-15] lanes outlast a single-operator change, but not the batches under a replaced key', async (t) => {
