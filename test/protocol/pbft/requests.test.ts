@@ -13,7 +13,7 @@ import { batchesIn } from '../../support/core/batches.ts';
 import { begin, between, everywhere, orders, views } from '../../support/core/cluster-world.ts';
 import { adding, controlFor, EpochWorld, start } from '../../support/core/epoch-world.ts';
 import { bundle, connected, leave, near, replica, suspectedAfter, timed } from '../../support/core/pbft-kit.ts';
-import { heard, Solo, T, text } from '../../support/core/solo.ts';
+import { batchName, heard, Solo, T, text } from '../../support/core/solo.ts';
 
 t.setTimeout(0);
 
@@ -118,9 +118,13 @@ t.test('REQ-3: an expired bundle is reported within T', async (t) => {
 t.test('LANE-8, A4: a primary that skips a bundle is suspected within 16 T, even if its blocks are full', async (t) => {
   for (const blockBundlesMax of [1, 64]) {
     const solo = near({ parameters: { blockBundlesMax } });
-    timed(solo);
+    const passed = batchesIn(timed(solo)).map((own) => batchName(solo.self, own));
     const began = solo.now;
-    while (solo.now - began < 16 * T && suspectedAfter(solo, T / 2) === null) solo.decide(solo.block());
+    while (solo.now - began < 16 * T && suspectedAfter(solo, T / 2) === null) {
+      solo.decide(solo.block());
+      // The other followers repeat their reports of a due batch (LANE-3).
+      solo.all(...solo.reports([1, 2], { passed }));
+    }
     t.ok(solo.now - began >= 15 * T && solo.now - began < 16 * T, `after ${solo.now - began} ms`);
   }
 });
