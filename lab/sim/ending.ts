@@ -155,9 +155,18 @@ export class LastTrials {
     }
   }
 
+  /** A follower rightly suspects a primary that it has not reached since a restart. That suspicion lasts T longer. */
+  #awaitConnections(): void {
+    const { cluster } = this.#run;
+    const { viewTimeoutMs } = cluster.latestEpoch.parameters;
+    const leftMs = cluster.lastConnectionAt(this.#serving) + 2 * viewTimeoutMs - cluster.now;
+    if (leftMs > 0) cluster.run(leftMs);
+  }
+
   #tryBackups(): void {
     const { cluster, random, coverage, grantKey } = this.#run;
     const key = grantKey('backups-users');
+    this.#awaitConnections();
     this.#awaitOneView();
     const backups = random.shuffled(this.#serving.filter((id) => id !== this.#primary));
     this.#whileFaulty(backups.slice(0, this.#room), () =>

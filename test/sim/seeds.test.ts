@@ -93,11 +93,12 @@ t.test(
   },
 );
 
-t.test(
-  'an outage lasts while its delayed messages block the links',
-  { skip: only === null ? false : 'one seed' },
-  async (t) => {
-    const run: SimulationOptions = { seed: 1340134379, protocol: 'pbft', n: null, ms: 30_000, realSignatures: null };
+const OUTAGES = {
+  'its delayed messages block the links': 1340134379,
+  'a restarted follower has not reached the primary': 3796094267,
+};
+for (const [cause, seed] of Object.entries(OUTAGES))
+  t.test(`an outage lasts while ${cause}`, { skip: only === null ? false : 'one seed' }, async (t) => {
+    const run: SimulationOptions = { seed, protocol: 'pbft', n: null, ms: 30_000, realSignatures: null };
     await simulateAll([run].values(), { jobs: 1, done: ({ failure }) => void t.equal(failure, null) });
-  },
-);
+  });

@@ -443,6 +443,11 @@ export class Cluster {
     return this.now < this.#upAt[a]![b]!;
   }
 
+  /** Returns the time at which the last connection among these replicas comes up, or has come up. */
+  lastConnectionAt(ids: readonly number[]): number {
+    return Math.max(...ids.flatMap((a) => ids.map((b) => this.#upAt[a]![b]!)));
+  }
+
   /** Connects the two replicas if both are running. */
   connect(a: number, b: number): void {
     if (!this.isDialling(a, b)) this.#tellBoth('connected', a, b);
