@@ -1,7 +1,6 @@
 // A replica's memory under full load, as one budget of 320 MiB.
 //
 // About 270 MiB cannot be chosen: Node itself, the code, long-lived objects, and the buffers of messages under way.
-// docs/explain/benchmarks.md has the measured parts.
 // This table divides the rest among the parts that fill whatever room they get. Each has a default of its own, and
 // those add up to more than 300 MiB. To give one part more, take it from another.
 // Queues that only a crowd or an attack fills have their own limits, and an application is another process.
