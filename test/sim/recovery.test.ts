@@ -68,6 +68,17 @@ if (runsIn('long')) {
     t.match(trace, /^old [^\n]* node-1 checkpoint-stable (\S+)$.*^new [^\n]* node-1 checkpoint-stable \1$/ms);
   });
 
+  t.test('REC-24: an auxiliary gives up a log that is two epochs ahead of the recovery', async (t) => {
+    const plan = drawPlan({ ...runOf('cheap-paxos', 3201154270), ms: 30_000 });
+    const [seed] = plan.faults.flatMap((fault) => (fault.kind === 'lost-quorum' ? fault.seed : []));
+    const lines: string[] = [];
+    checkRecovery({ protocol: 'cheap-paxos', plan, seed: seed!, onLine: (line) => lines.push(line) });
+    t.match(
+      lines.join('\n'),
+      /node-4 starts in epoch 2 .*ends epoch 0 .*node-4 accepts the recovery, with [^\n]* 0$/ms,
+    );
+  });
+
   t.test('GEN-2: the same recovery goes the same way', async (t) => {
     const { trial } = listRecoveries('raft')[0]!;
     t.strictSame(checkRecovery(trial), checkRecovery(trial));

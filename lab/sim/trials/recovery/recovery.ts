@@ -279,6 +279,9 @@ class Aftermath {
   #fitsRecovery(disk: SimDisk): boolean {
     const { epochs } = this.#drafted.recovery;
     const { document, height, hash } = new Observer(this.#old.cluster, disk.recover());
+    // The old history may be in an epoch whose number the recovered one has not reached.
+    if (document.epoch > epochs.last.epoch) return false;
+
     return !epochs.rulesOutEpoch(document) && !epochs.rulesOutBlock({ epoch: document.epoch, height, hash });
   }
 
