@@ -204,7 +204,7 @@ export const addEpochProofsOrThrow = (epochs: EpochChain, proofs: readonly Bytes
   throwIfEpochsRefused(addNewEpochProofs(epochs, proofs)?.code ?? null);
 
 /**
- * Returns the body of a success, or the node's objection to this particular request.
+ * Returns the body of an answer with proofs, or the node's objection to this particular request.
  * @throws NodeUnavailable, or ClientError if the address or the token is wrong for every request
  */
 export async function callHttp(node: NodeAddress, route: string, signal: AbortSignal, body?: Bytes | string) {
@@ -238,6 +238,9 @@ export async function callHttp(node: NodeAddress, route: string, signal: AbortSi
   // A balancer answers like this if it has no node.
   if (problem === undefined && isTransient) throw new NodeUnavailable(`status ${status}`, 'node-unreachable');
   if (problem === undefined || problem.code === 'not-found') throw new ClientError('not-a-node', { url, status });
+
+  // [HTTP-17] This answer proves the outcomes of the request's other transactions.
+  if (problem.code === 'outcome-missing' && body !== undefined) return text;
 
   const setup = SETUP_PROBLEMS.find((code) => code === problem.code);
   if (setup !== undefined) throw new ClientError(setup, { url });

@@ -46,6 +46,12 @@ const claimsSchema = z.partial(
     position: z.string(),
     positions: z.array(z.string()),
     omitted: z.object({ reason: z.string(), message: z.string(), location: z.string() }),
+    error: z.object({
+      code: z.literal('outcome-missing'),
+      message: z.string(),
+      mayBeOrdered: z.literal(true),
+      retryable: z.literal(false),
+    }),
     unproven: z.array(z.object({ index: count, reason: z.string(), location: z.optional(z.string()) })),
     sharedProof: sharedProofSchema,
     fresh: freshAnswerSchema.shape.fresh,
@@ -115,7 +121,7 @@ function deriveExpectedFields(proof: string, facts: ProvenFacts, claims: AnswerC
       ? deriveFromReceipts(receipts, facts.parts, claims)
       : deriveFromOutcomes(outcomes, facts.parts, claims);
 
-  const { bundle, omitted, unproven, sharedProof } = claims;
+  const { bundle, omitted, error, unproven, sharedProof } = claims;
   const usedSharedProof = sharedProof && {
     ...sharedProof,
     ...(receipts.length === 0 && { receiptBase: undefined }),
@@ -123,7 +129,7 @@ function deriveExpectedFields(proof: string, facts: ProvenFacts, claims: AnswerC
   };
   return {
     shown: { ...shown, status: 'committed', sharedProof: usedSharedProof },
-    claimed: { ...claimed, bundle, omitted, unproven },
+    claimed: { ...claimed, bundle, omitted, error, unproven },
   };
 }
 

@@ -117,10 +117,16 @@ export function jsonReply<const Body extends object>(
   return { status, contentType: 'application/json', body: `${JSON.stringify(value)}\n`, headers };
 }
 
-/** Returns the answer for a problem. A request whose method is unknown counts as a submission. */
+/** Returns the field `error` of an answer. A request whose method is unknown counts as a submission. */
+export function problemToJson(problem: Problem, method = 'POST') {
+  const { code, message, field, mayBeOrdered = false } = problem;
+  return { code, message, field, ...(method === 'POST' && { mayBeOrdered, retryable: isRetryable(problem) }) };
+}
+
+/** Returns the answer for a problem. */
 export function problemReply(problem: Problem, method = 'POST'): Reply<JsonOf<typeof schemas.error>> {
-  const { status, code, message, field, retryAfterSeconds, search, location, mayBeOrdered = false } = problem;
-  const error = { code, message, field, ...(method === 'POST' && { mayBeOrdered, retryable: isRetryable(problem) }) };
+  const { status, retryAfterSeconds, search, location } = problem;
+  const error = problemToJson(problem, method);
   if (status === 401) return jsonReply(status, { error }, { 'www-authenticate': 'Bearer' });
   if (location !== undefined) return jsonReply(status, { error: { ...error, location } }, { location });
   if (search !== undefined) return jsonReply(status, { error: { ...error, ...search } }, { location: search.location });

@@ -477,8 +477,10 @@ export class HttpApi {
       return this.#chargeAndSend(call, problemReply(this.#makeRetryableIfProvisional(answer), request.method));
     }
 
-    // A submission stays open until it is decided, also after a 202.
-    if (route?.method === 'GET') counted?.end(request.socket.destroyed ? HUNG_UP : SERVED);
+    // A submission has paid for its reply, and stays open until it is decided, also after a 202.
+    if (route?.method === 'POST') return this.#sendReply(call, answer);
+
+    if (route) counted?.end(request.socket.destroyed ? HUNG_UP : SERVED);
     return this.#chargeAndSend(call, answer);
   }
 

@@ -105,7 +105,7 @@ const transactions = [
   defineRoute('postTransactions', 'submit', '/v1/transactions', {
     summary: 'Submits transactions. They go into one block, consecutively and in this order.',
     description:
-      'A 2xx means that `wait` was met. Without an answer, or after a `retryable` error, send the same bytes again to any node. Unless `mayBeOrdered` was false, they may then be ordered twice, so a ledger applies each signer and id once.',
+      'On success, the transactions are ordered for good; with `wait=outcome` the answer also proves the outcome of each one, and with `wait=accepted` they are only taken. Without an answer, or after a `retryable` error, send the same bytes again to any node. Unless `mayBeOrdered` was false, they may then be ordered twice, so a ledger applies each signer and id once.',
     parameters: [parameters.wait, parameters.timeout, parameters.receipts, parameters.proofs, parameters.epoch],
     body: { 'application/json': schemas.submission, [BYTES]: binarySchema('The bytes of one transaction.') },
     answer: schemas.submitted,
@@ -135,6 +135,7 @@ const transactions = [
       'not-ordered',
       'undecided',
       'outcome-pending',
+      'outcome-missing',
       'client-quota',
       'draining',
       'mempool-full',
@@ -145,7 +146,8 @@ const transactions = [
   }),
   defineRoute('deliver', 'read', '/v1/deliver', {
     summary: "The users' transactions after a position, in order. Waits if there are none.",
-    description: 'The answer has no proof, so ask a node that you run yourself, such as that of `synod observe`.',
+    description:
+      'On success, the page has the next transactions after the position, without a gap. The answer has no proof, so ask a node that you run yourself, such as that of `synod observe`.',
     parameters: [parameters.after, parameters.firstBlock, parameters.transactions, parameters.patience],
     answer: schemas.delivery,
     problems: positionProblems,
@@ -154,7 +156,8 @@ const transactions = [
   }),
   defineRoute('getReceipt', 'read', '/v1/receipts/{position}', {
     summary: 'The receipt of the transaction at a position, as a file for `synod verify`.',
-    description: 'If the node does not have the block yet, it waits for up to a second, and then answers 503.',
+    description:
+      'On success, the answer proves that the transaction is at this position. If the node does not have the block yet, it waits for up to a second, and then answers 503.',
     parameters: [parameters.position, parameters.epoch],
     answer: schemas.transactionReceipt,
     problems: positionProblems,
@@ -163,7 +166,7 @@ const transactions = [
   defineRoute('getBundle', 'read', '/v1/bundles/{digest}', {
     summary: 'The position of a decided bundle, with receipts.',
     description:
-      'At the `location` of a submission, any node also says whether the bundle is pending, expired or pruned. In a long history, follow the `location` of each `search-incomplete`.',
+      'On success, the bundle is decided, and the answer has its receipts or says where they are. At the `location` of a submission, any node also says whether the bundle is pending, expired or pruned. In a long history, follow the `location` of each `search-incomplete`.',
     parameters: [
       ...[parameters.digest, parameters.first, parameters.count, parameters.above, parameters.expiresAt],
       ...[parameters.below, parameters.resume, parameters.receipts, parameters.proofs, parameters.epoch],
@@ -192,6 +195,7 @@ const blocks = [
   }),
   defineRoute('getBlock', 'read', '/v1/blocks/{height}', {
     summary: 'A decided block, with its certificate.',
+    description: 'On success, the answer proves that this block is decided at this height.',
     parameters: [parameters.height, parameters.encoding],
     answer: schemas.block,
     problems: ['path-invalid', 'block-not-found', 'block-pruned'],
@@ -199,6 +203,7 @@ const blocks = [
   }),
   defineRoute('getCheckpoint', 'public', '/v1/log/checkpoint', {
     summary: 'The newest stable checkpoint, as a signed note.',
+    description: 'On success, a quorum has signed this root of the log.',
     type: 'text/plain',
     answer: z.string().describe('See c2sp.org/tlog-checkpoint, and docs/reference/wire.md, "Checkpoint notes".'),
     problems: ['checkpoint-not-found'],
@@ -227,6 +232,7 @@ const replica = [
   }),
   defineRoute('getEvidenceFile', 'read', '/v1/evidence/{id}', {
     summary: 'One item as a file, for `synod verify` and `synod audit forks`.',
+    description: 'On success, the file has the signed messages of this item.',
     parameters: [parameters.evidence],
     type: BYTES,
     answer: binarySchema('See docs/reference/wire.md, "Evidence files".'),
@@ -245,6 +251,7 @@ const replica = [
   }),
   defineRoute('getProof', 'read', '/v1/proofs/{path}', {
     summary: "Asks the application, and adds a quorum's statements. The answer is a file for `synod verify`.",
+    description: 'On success, a quorum has signed the state from which the answer comes.',
     parameters: [parameters.queryPath, parameters.data, parameters.seen, ...proofParameters],
     answer: schemas.certifiedAnswer,
     problems: [...appProblems, 'app-refused'],
@@ -252,6 +259,7 @@ const replica = [
   }),
   defineRoute('getList', 'read', '/v1/list', {
     summary: "A page of a ledger's keys and values, with the proof that none is missing, as a file for `synod verify`.",
+    description: 'On success, the answer proves all entries of the range up to `next`.',
     parameters: [
       parameters.prefix,
       parameters.fromKey,
@@ -268,7 +276,7 @@ const replica = [
     summary:
       "The proof that a ledger's transaction is applied, refused or never to be applied, as a file for `synod verify`.",
     description:
-      'After 202 the transaction may still be applied, and after `never` another one with its id may have been. Sign the payment again only with the same id, and only while the ledger keeps that id; the SDK checks this with `firstAttemptAt`.',
+      'On success, which is status 200, the answer proves what has become of these bytes. After 202 the transaction may still be applied, and after `never` another one with its id may have been. Sign the payment again only with the same id, and only while the ledger keeps that id; the SDK checks this with `firstAttemptAt`.',
     parameters: [parameters.signed, parameters.atLeast, parameters.epoch],
     answer: schemas.fate,
     accepted: 'The fate is not known yet.',
@@ -277,6 +285,7 @@ const replica = [
   }),
   defineRoute('getOutcome', 'read', '/v1/outcomes/{hash}', {
     summary: "A transaction's outcome with its proof, as a file for `synod verify`.",
+    description: 'On success, the answer proves that the ledger has applied or refused this transaction.',
     parameters: [parameters.transaction, parameters.atLeast, parameters.epoch],
     answer: schemas.outcomes,
     problems: [...appProblems, 'no-outcome'],
@@ -285,6 +294,7 @@ const replica = [
   defineRoute('getOutcomes', 'read', '/v1/outcomes', {
     summary:
       'A page of consecutive outcomes with their proof. Ask on from the next number. After an empty page, give its height as `seen` to wait for new ones.',
+    description: 'On success, the answer proves each outcome from this number on, without a gap.',
     parameters: [parameters.number, parameters.seen, parameters.atLeast, parameters.epoch],
     answer: schemas.outcomes,
     problems: [...appProblems, 'no-outcome'],
@@ -299,6 +309,7 @@ const replica = [
   }),
   defineRoute('getStatement', 'read', '/v1/statements/{height}', {
     summary: "This member's signed statement of the application hash.",
+    description: 'On success, this member has signed this state.',
     parameters: [parameters.executed],
     answer: schemas.statement,
     problems: [...appProblems, 'app-not-kept'],
@@ -306,6 +317,7 @@ const replica = [
   }),
   defineRoute('getReadPoint', 'read', '/v1/read-point', {
     summary: 'A height, decided here, that covers every result reported to anyone before this request.',
+    description: 'On success, a read at this height is linearizable.',
     answer: schemas.readPoint,
     problems: ['reads-unsupported', 'reads-full', 'read-unconfirmed'],
     handle: ({ reads }) => reads.serveReadPoint(),
@@ -348,6 +360,7 @@ const replica = [
   }),
   defineRoute('getEpochs', 'public', '/v1/epochs', {
     summary: 'The epoch proofs. With the genesis document they prove the members of every epoch.',
+    description: 'On success, the file proves the members of every epoch that this node knows.',
     type: BYTES,
     answer: binarySchema(
       'synod-v1:epochs and a zero, the chain id, then each proof after its length (4 bytes, big-endian).',

@@ -129,11 +129,14 @@ export const committed = z.object({
     .describe('A file for `synod verify`; the fields beside it are only claims.'),
   sharedProof: sharedProof.optional(),
   omitted: omission.optional(),
+});
+
+export const outcomeMissing = committed.omit({ status: true }).extend({
+  ...error.shape,
   unproven: z
     .array(z.object({ index: count, reason: text, location: text.optional().describe('The path of the outcome.') }))
-    .optional()
     .describe(
-      "With wait=outcome: the request's transactions that were executed, but lack an outcome here. Ask GET /v1/fates/{transaction}.",
+      "The request's transactions without an outcome. The node only claims each reason; GET /v1/fates/{transaction} has a proof.",
     ),
 });
 

@@ -6,13 +6,17 @@
 // can order old bytes again anyway, so the ledger must apply each signer and id once.
 //
 // [HTTP-17] Most HTTP clients take every 2xx for a success, so a 2xx means that the requested wait was met.
-//   200       The transactions are decided, and with `wait=outcome` executed. committed.ts makes the answer.
+//   200       The transactions are decided, and with `wait=outcome` each has its proved outcome. committed.ts makes the
+//             answer.
 //   202       Only with `wait=accepted`: a mempool has them. `location` gives a final answer after `expiresAt`.
 //   an error  `mayBeOrdered` says whether this request may still take effect, and `retryable` whether to try again.
 //
 // If the time is over or the node stops, the answer is 503. A request that is still queued is withdrawn, and is not
 // ordered. A request that is in a signed bundle cannot be withdrawn, so its error has `mayBeOrdered` and `location`.
 // That error has no `Retry-After`, which would invite a proxy or a library to repeat the request by itself.
+//
+// A forged or expired transaction is ordered, and gets no outcome. The answer is then 501, with all that is proved.
+// A 4xx would look like a refusal of the whole request, and proxies repeat a request after 500, 502, 503 or 504.
 //
 // Thousands of requests may wait for one block, and whatever each of them keeps alive is work for the garbage collector.
 // So a request is one `PendingSubmission`, with one entry in its submitter's queue and one in Node's list of timers.
@@ -35,7 +39,16 @@ import { HUNG_UP, PROBED, SERVED, WITHDRAWN } from '../telemetry/service-meter.t
 import type { AppApi, ProvedOutcomes } from './app-api.ts';
 import { openBody, type RequestBody } from './body.ts';
 import { type BundleSlice, committedToJson, committedToShortJson, doReceiptsFitInAnswer } from './committed.ts';
-import { type Exchange, isProblem, jsonReply, type LaterResult, type Reply, type Responder } from './exchange.ts';
+import {
+  type Exchange,
+  isProblem,
+  jsonReply,
+  type LaterResult,
+  problemReply,
+  problemToJson,
+  type Reply,
+  type Responder,
+} from './exchange.ts';
 import { parameters, parseChoice, parseInteger } from './parameters.ts';
 import { httpProblem, type Problem, standardProblem } from './problem.ts';
 import type * as schemas from './schemas.ts';
@@ -62,6 +75,8 @@ const APP_IS_BUSY = httpProblem('app-unavailable', 'the application is down or b
   retryAfterSeconds: 1,
 });
 
+const OUTCOME_MISSING = standardProblem('outcome-missing', { mayBeOrdered: true });
+
 export interface TransactionsOptions {
   readonly submitters: Submitters;
   readonly app?: AppApi | undefined;
@@ -75,6 +90,7 @@ export interface TransactionsOptions {
 }
 
 type Answer = JsonOf<typeof schemas.submitted>;
+type BundlePosition = NonNullable<Job['position']>;
 type SubmitQuery = Exclude<ReturnType<typeof parseSubmitQuery>, Problem>;
 
 export function beginSubmission(options: TransactionsOptions, exchange: Exchange): LaterResult<Answer> | Problem {
@@ -120,7 +136,7 @@ class PendingSubmission implements LaterResult<Answer> {
   /** Its memory counts against the address until the request is queued or answered. */
   readonly #body: RequestBody;
   /** Null once the request has its answer. */
-  #responder: Responder<Answer> | null = null;
+  #responder: Responder | null = null;
   #job: Job | null = null;
   #timer: NodeJS.Timeout | undefined;
   #isDecided = false;
@@ -136,7 +152,7 @@ class PendingSubmission implements LaterResult<Answer> {
     this.#body = body;
   }
 
-  start(responder: Responder<Answer>): void {
+  start(responder: Responder): void {
     const { account, owner } = this.#exchange;
     this.#responder = responder;
 
@@ -244,7 +260,7 @@ class PendingSubmission implements LaterResult<Answer> {
   }
 
   /** Answers with the URL of the request's fate. If the request is in no bundle, withdraws and refuses it. */
-  #respondWithLocation(job: Job, status: 'accepted' | 'undecided' | 'outcome-pending'): void {
+  #respondWithLocation(job: Job, status: 'accepted' | 'undecided'): void {
     if (this.#responder === null) return;
     if (job.position === null) {
       if (this.#submitter.tryWithdraw(job)) this.#countResult(job, { refused: 'busy' });
@@ -253,16 +269,13 @@ class PendingSubmission implements LaterResult<Answer> {
 
     job.isPinnedToBundle = true;
     const { digest, firstInBundle, lifetime } = job.position;
-    const { above, expiresAt } = lifetime;
-    const bundle = toHex(digest);
     const transactionCount = job.transactions.length;
-
-    const slice = `first=${firstInBundle}&count=${transactionCount}`;
-    const location = `/v1/bundles/${bundle}?${slice}&above=${above}&expiresAt=${expiresAt}`;
+    const location = bundleLocation(job.position, transactionCount);
     if (status !== 'accepted') return this.#respond(standardProblem(status, { mayBeOrdered: true, location }));
-    this.#respond(
-      jsonReply(202, { status, bundle, firstInBundle, transactionCount, expiresAt, location }, { location }),
-    );
+
+    const slice = { bundle: toHex(digest), firstInBundle, transactionCount };
+    const accepted = { status, ...slice, expiresAt: lifetime.expiresAt, location };
+    this.#respond(jsonReply(202, accepted, { location }) satisfies Reply<Answer>);
   }
 
   #respondAsCommitted(job: Job, first: number, delivered: DecidedBundle): void | Promise<void> {
@@ -271,28 +284,32 @@ class PendingSubmission implements LaterResult<Answer> {
     const { wait, known, withReceipts, isShared } = this.#wanted;
     const slice: BundleSlice = { first, count: job.transactions.length, known };
 
-    const makeShortReply = (): Reply<Answer> => jsonReply(200, committedToShortJson(delivered, slice));
-    const makeReply = (proved?: ProvedOutcomes) => {
+    // A decided request must not look refused, and an answer without the wanted outcomes must not look complete.
+    const makeShortReply = (): Reply => {
+      if (wait !== 'outcome') return jsonReply(200, committedToShortJson(delivered, slice)) satisfies Reply<Answer>;
+      const location = bundleLocation(job.position!, slice.count);
+      return problemReply(standardProblem('outcome-pending', { mayBeOrdered: true, location }));
+    };
+    const makeReply = (proved?: ProvedOutcomes): Reply => {
       const unproven = proved?.unproven ?? [];
       const outcomes = unproven.length < slice.count ? proved : undefined;
       const form = committedToJson(delivered, slice, { epochs, withReceipts, isShared, outcomes });
-      const answer = unproven.length > 0 ? { ...form, unproven } : form;
-      const { status, contentType, body }: Reply<Answer> = jsonReply(200, answer);
+      const { status, contentType, body } =
+        unproven.length > 0 ? outcomeMissingReply(form, unproven) : (jsonReply(200, form) satisfies Reply<Answer>);
       return { status, contentType, body, lean: makeShortReply };
     };
     // The price of a transaction covers its position, so only an answer with proofs is charged.
     if (!withReceipts && wait !== 'outcome') return this.#respond(makeReply());
 
     const respondInTurn = (proved?: ProvedOutcomes) => {
-      if (proved?.isLate) return this.#respondWithLocation(job, 'outcome-pending');
+      const respondWithoutProofs = () => runCatching(() => this.#respond(makeShortReply()), this.#fail);
+      if (proved?.isLate) return respondWithoutProofs();
 
       const chargeAndRespond = () => {
         const reply = makeReply(proved);
         account.charge(passesPerByte * reply.body.length * account.prices.byte);
         this.#respond(reply);
       };
-      // A decided request that gets no turn must not look refused.
-      const respondWithoutProofs = () => runCatching(() => this.#respond(makeShortReply()), this.#fail);
       account.callWhenSolvent(() => runCatching(chargeAndRespond, this.#fail), respondWithoutProofs);
     };
     // A decided request waits for its turn even after its timeout, which only ends the wait for outcomes.
@@ -312,7 +329,7 @@ class PendingSubmission implements LaterResult<Answer> {
     return app!.proveOutcomes(awaited).then(respondInTurn);
   }
 
-  #respond(answer: Reply<Answer> | Problem): void {
+  #respond(answer: Reply | Problem): void {
     this.#endRequest()?.respond(answer);
   }
 
@@ -323,7 +340,7 @@ class PendingSubmission implements LaterResult<Answer> {
   };
 
   /** Releases what the request holds. Returns its responder the first time, and null after that. */
-  #endRequest(): Responder<Answer> | null {
+  #endRequest(): Responder | null {
     const responder = this.#responder;
     if (responder === null) return null;
 
@@ -340,6 +357,20 @@ class PendingSubmission implements LaterResult<Answer> {
     clearTimeout(this.#timer);
     this.#body.releaseMemory();
   }
+}
+
+/** Returns the path at which any node tells what has become of a request's transactions. */
+function bundleLocation({ digest, firstInBundle, lifetime }: BundlePosition, count: number): string {
+  const { above, expiresAt } = lifetime;
+  return `/v1/bundles/${toHex(digest)}?first=${firstInBundle}&count=${count}&above=${above}&expiresAt=${expiresAt}`;
+}
+
+/** The answer has no field `status`, because a program may take `committed` for a success. */
+function outcomeMissingReply(
+  { status: _, ...provedParts }: ReturnType<typeof committedToJson>,
+  unproven: ProvedOutcomes['unproven'],
+): Reply<JsonOf<typeof schemas.outcomeMissing>> {
+  return jsonReply(OUTCOME_MISSING.status, { error: problemToJson(OUTCOME_MISSING), ...provedParts, unproven });
 }
 
 function refusalToProblem({ refused, retryAfterSeconds = 1 }: Refused): Problem {

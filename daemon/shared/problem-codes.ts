@@ -91,6 +91,10 @@ export const problems = {
     503,
     'the transactions are ordered, but the wait has ended before their outcomes were proved; ask any node at /v1/outcomes/{hash}, or at `location` for the receipts',
   ],
+  'outcome-missing': [
+    501,
+    'the transactions are ordered, but those in `unproven` have no outcome, and sending them again gives none; the answer proves the others',
+  ],
   'reads-unsupported': [
     501,
     'a PBFT chain, an auxiliary and an observer have no read points: read a ledger through `/v1/proofs`, which is linearizable',

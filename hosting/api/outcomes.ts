@@ -3,7 +3,7 @@
 import { OWN_PATHS } from '../../client/app-forms.ts';
 import { type ProofPage, parsePage } from '../../client/ledger/outcome-page.ts';
 import { isForApp } from '../../client/system.ts';
-import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { equalBytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import type { TimeAccount } from '../../daemon/access/budget.ts';
 import { ABANDONED, RequestScope } from '../../daemon/access/scheduling.ts';
@@ -15,8 +15,8 @@ import { transactionHashHex } from '../contract/skips.ts';
 import type { AppService } from '../execution/app-service.ts';
 import type { PagedOutcome } from '../execution/block-proofs.ts';
 
-/** So many transactions of a request may be copies of earlier ones, whose outcomes each need a query. */
-const COPIES_MAX = 16;
+/** So many queries of one request wait at once. Those that are answered at one height share its statements. */
+const QUERIES_AT_ONCE = 16;
 
 /** The reason why this node cannot prove a transaction's outcome now. */
 interface NoOutcome {
@@ -40,25 +40,26 @@ export async function proveOutcomes(app: AppService, awaited: AwaitedOutcomes): 
   const queryScope = new RequestScope(requestScope.connection);
   void deadline.then(queryScope.cancel);
 
-  let queries = 0;
-  const findOutcome = async (hash: string): Promise<OutcomeResult> => {
-    if (outcomesOfBlock === null) return APP_UNAVAILABLE;
-    const outcome = outcomesOfBlock.get(hash);
-    if (outcome !== undefined) return outcome;
+  const hashes = transactions.map(transactionHashHex);
+  const results = hashes.map((hash): OutcomeResult => outcomesOfBlock?.get(hash) ?? APP_UNAVAILABLE);
 
-    // A copy of an earlier transaction has its outcome in an earlier block, and needs a query.
-    if (queries >= COPIES_MAX) return { refused: 'not-in-block' };
-    queries += 1;
-    return await queryOutcome(app, hash, height, account.scopedTo(queryScope, 'fate'), deadline);
-  };
-  const results = await Promise.all(transactions.map(transactionHashHex).map(findOutcome));
-
-  const firstRefusal = results.find((result) => 'refused' in result)?.refused;
-  const metricLabel = firstRefusal === 'app-unavailable' ? firstRefusal : classifyAppAnswer(firstRefusal);
-  counted?.beginFollowUp('fate').end(requestScope.isCancelled ? HUNG_UP : metricLabel);
+  // A copy of an earlier transaction has its outcome in an earlier block, and needs a query.
+  const unanswered = outcomesOfBlock === null ? [] : [...results.keys()].filter((at) => 'refused' in results[at]!);
+  while (unanswered.length > 0) {
+    const group = unanswered.splice(0, QUERIES_AT_ONCE);
+    const queryAccount = account.scopedTo(queryScope, 'fate');
+    const answers = await Promise.all(
+      group.map((at) => queryOutcome(app, hashes[at]!, height, queryAccount, deadline)),
+    );
+    for (const [offset, at] of group.entries()) results[at] = answers[offset]!;
+    if (answers.includes(APP_UNAVAILABLE)) break;
+  }
 
   const outcomes = results.flatMap((result) => ('refused' in result ? [] : result));
-  return toProvedOutcomes(outcomes, listUnprovenOutcomes(transactions, results, height));
+  const proved = toProvedOutcomes(outcomes, listUnprovenOutcomes(hashes, results, height));
+  const metricLabel = proved.isLate ? APP_UNAVAILABLE.refused : classifyAppAnswer(proved.unproven[0]?.reason);
+  counted?.beginFollowUp('fate').end(requestScope.isCancelled ? HUNG_UP : metricLabel);
+  return proved;
 }
 
 export const toProvedOutcomes = (
@@ -90,10 +91,10 @@ async function queryOutcome(
 }
 
 /** Returns an entry for each transaction without a proved outcome, with the path at which to ask again. */
-function listUnprovenOutcomes(transactions: readonly Bytes[], results: readonly OutcomeResult[], height: number) {
+function listUnprovenOutcomes(hashes: readonly string[], results: readonly OutcomeResult[], height: number) {
   return results.flatMap((result, index) => {
     if (!('refused' in result)) return [];
-    const location = `/v1/outcomes/${transactionHashHex(transactions[index]!)}?height=${height}`;
+    const location = `/v1/outcomes/${hashes[index]}?height=${height}`;
     return { index, reason: result.refused, location };
   });
 }

@@ -41,10 +41,14 @@ export const httpPage = (): string =>
     table(
       ['answer', 'the transactions are'],
       [
-        ['200', 'ordered, and with `wait=outcome` also executed'],
+        ['200', 'ordered, and with `wait=outcome` the answer proves the outcome of each one, also of a repeat'],
         ['202, only with `wait=accepted`', 'taken, and may be ordered; [ask at `location`](#submit-without-waiting)'],
         ['503 `undecided`', 'passed on, and may be ordered; ask at `error.location` in the same way'],
         ['503 `outcome-pending`', 'ordered, but their outcomes are not proved yet; ask at `/v1/outcomes/{hash}`'],
+        [
+          '501 `outcome-missing`',
+          'ordered, but some have no outcome, such as forged or expired ones; `unproven` has their reasons, and the answer proves the others',
+        ],
         ['an error with `"mayBeOrdered": false`', 'not ordered by this request, and never will be'],
         ['another error, or no answer', 'perhaps ordered'],
       ],

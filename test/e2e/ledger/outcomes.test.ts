@@ -109,7 +109,9 @@ t.test('outcomes', async (t) => {
   });
 
   await t.test('[OUT-1] a no-op shifts no result, and a copy has the outcome of the original', async (t) => {
-    const { height, proof, unproven } = await call('transactions?wait=outcome', [noOpTransaction(), refused, paid]);
+    const batch = [noOpTransaction(), refused, paid];
+    const { error, height, proof, unproven } = await call('transactions?wait=outcome', batch);
+    t.equal(error.code, 'outcome-missing');
     const { results } = await call(`results/${height}`);
     t.same(
       proof.receipts.map(({ index }: { index: number }) => results[index]),
