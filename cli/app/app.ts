@@ -11,7 +11,7 @@
 //      another host (twins.ts). The first difference ends the check.
 //
 // The seed determines the generated blocks, so `--seed` repeats them. A pass is no proof: it covers only the code that
-// these blocks reach. So the command fails if every sample was refused, and warns if the state never changed.
+// these blocks reach. So the command fails if every sample was refused, or if no transaction was applied.
 //
 // Example: a ledger stores `Date.now()` with each payment. The two copies have clocks that are decades apart, so their
 // hashes differ after the first payment. The error names the block, the transaction and the key.
@@ -57,9 +57,9 @@ const define = () =>
   offlineCommand('check')
     .summary('test an application for determinism and crash safety')
     .description(
-      'Test an application for determinism and crash safety, without a running network. Two copies execute the ' +
-        'same generated blocks, and one copy is repeatedly killed and restarted. If their states diverge, the ' +
-        'command names the transaction and the key of the state that differ.',
+      'On success, two copies of the application have applied transactions and reached the same states, although ' +
+        'one copy was repeatedly killed and restarted. If their states diverge, the command names the transaction ' +
+        'and the key of the state that differ. It needs no running network.',
     )
     .argument('<module>', "the path of the application's JavaScript module")
     .argument('[options...]', 'arguments for the application, written after `--`')
@@ -88,7 +88,7 @@ const define = () =>
     .option(
       '--backup <data>',
       "first check that the module can load the snapshot in this backup, and execute the backup's later blocks; " +
-        'give a directory that `synod backup --with-log` wrote, or only its folder `data`; use this instead of ' +
+        'give a directory that `synod backup` wrote, or only its folder `data`; use this instead of ' +
         '--replay if old blocks are pruned',
     )
     .option(
@@ -172,6 +172,14 @@ async function checkApplication(file: string, local: string[], options: OptionsO
       }),
     );
 
+    // A backup or a certified state has shown something about the code, whatever the generated blocks reach.
+    if (!twins.hasAppliedTransaction && backup === undefined && certified === null)
+      throw new CommandError({
+        code: 'app-check-idle',
+        sentence: `the application has applied no transaction in ${twins.counts.blocks} blocks, so the check shows nothing`,
+        remedy: 'Export `samples` from the module, or give --replay. If you have samples, give more --blocks.',
+      });
+
     const { blocks, transactions, changes, kills, snapshots } = twins.counts;
     await writeLine(`no difference in ${blocks} blocks (seed ${seed})`);
     await writeLine(
@@ -179,8 +187,6 @@ async function checkApplication(file: string, local: string[], options: OptionsO
     );
     if (certified !== null) await writeLine(`the replay has reached the certified state at height ${certified.height}`);
     else if (replay !== undefined) printNotice('The replay was not compared with the real states. Give --certified.');
-    if (changes === 0)
-      printNotice('The state never changed, so this shows little. Export `samples` from the module, or give --replay.');
   } finally {
     rmSync(directory, { recursive: true, force: true });
   }

@@ -42,7 +42,7 @@ const define = () =>
   new Command('set-aside')
     .summary("make a stopped node rebuild its application's state")
     .description(
-      "Make a stopped node rebuild its application's state at the next start. Use this if the state is damaged or " +
+      "On success, this stopped node rebuilds its application's state at its next start. Use this if the state is damaged or " +
         'has diverged. The old state is moved to another folder, whose path is printed, and is not deleted. The ' +
         "command refuses unless the node's own blocks, a backup or another node's snapshot can supply a new state.",
     )

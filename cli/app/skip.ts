@@ -15,9 +15,9 @@ export function addSkipCommand(parent: CommandUnknownOpts): void {
   addDraftCommand(parent, 'skip')
     .summary('draft a patch that skips a transaction which stops the application')
     .description(
-      'Draft a patch that keeps one transaction from the application, in the block at which the applications have ' +
-        'stopped and in all later blocks. Use this if `synod why` names a transaction. The transaction stays in the ' +
-        'log, with the result `skipped`. Operators then sign and submit the file with `synod change`.',
+      'On success, the file holds an unsigned patch that keeps one transaction from the application, from the block ' +
+        'at which the applications have stopped. Use this if `synod why` names a transaction. The transaction stays ' +
+        'in the log, with the result `skipped`. Operators then sign and submit the file with `synod change`.',
     )
     .argument('<hash>', 'the SHA-256 of the transaction in hex, as `synod why` prints it', parseHash)
     .action(async (hash, options) => {

@@ -32,7 +32,8 @@ const define = (parent: CommandUnknownOpts) =>
   addDraftCommand(parent, 'switch')
     .summary('draft an upgrade of the application to a new version')
     .description(
-      'Draft a reconfiguration that activates new code, another version or new settings of the application. First ' +
+      'On success, the file holds an unsigned change that activates new code, another version or new settings of ' +
+        'the application. First ' +
         'install the new code on every member, and restart the application there. This command asks the members ' +
         'which code they have loaded, and records its hash. Operators then sign and submit the file with `synod ' +
         'change`. If every member runs a `Ledger` of a release that can, the chain also keeps the ids of payments ' +

@@ -79,6 +79,8 @@ export interface TwinPlan {
 
 export class Twins {
   readonly counts = { blocks: 0, transactions: 0, changes: 0, kills: 0, snapshots: 0 };
+  /** True once a block has changed the state, and the application has not refused all its transactions. */
+  hasAppliedTransaction = false;
   readonly #plan: TwinPlan;
   readonly #random: RandomBelow;
   readonly #referenceChain: OpenFacts;
@@ -139,7 +141,10 @@ export class Twins {
     this.#inspectReferenceResults(expected);
     this.counts.blocks += 1;
     this.counts.transactions += block.transactions.length;
-    if (!equalBytes(before.hash, expected.hash)) this.counts.changes += 1;
+    if (!equalBytes(before.hash, expected.hash)) {
+      this.counts.changes += 1;
+      this.hasAppliedTransaction ||= expected.results?.includes('applied') ?? block.transactions.length > 0;
+    }
 
     for (const transaction of block.transactions.slice(0, READS_PER_BLOCK_MAX)) {
       if (twin.has.admit) this.#expectNoThrow('admit', await twin.admit([transaction]));

@@ -192,6 +192,7 @@ export const commandErrors = {
     failure,
     '`change app switch --patch` or `change app skip` would change a state that a quorum may have signed, or too few members name the skipped transaction',
   ],
+  'app-check-idle': [failure, 'the application has applied no transaction, so the check shows nothing'],
   'app-check-refused': [failure, 'the application has refused every sample, so the check shows too little'],
   'outcome-refused': [failure, 'the ledger has refused a submitted transaction, and that is proved'],
   'app-check-fails': [failure, 'the application throws, hangs or returns a malformed answer'],

@@ -107,6 +107,13 @@ t.test('names the transaction and the key', async (t) => {
   t.match(await check(modulePath('apps/examples/auction/ledger.ts'), 7), { code: 0 });
 });
 
+t.test('a check that reaches no code of the ledger fails', async (t) => {
+  const withoutSamples = `import { Ledger } from 'synod/ledger';
+    export default class extends Ledger { apply() { this.state.set('now', Date.now()); } }`;
+  const module = join(testdir(t, { 'app.mjs': withoutSamples }), 'app.mjs');
+  t.match(await check(module, 4), { code: 1, stderr: /Export `samples`|\[app-check-idle]/ });
+});
+
 t.test('[MAP-7] the reason of a hang or an overflow names the block and the transaction', async (t) => {
   for (const body of ['for (;;);', 'const deep = () => 1 + deep(); deep()']) {
     const module = fileOf(body);
