@@ -62,17 +62,21 @@ const SIGNED_TRANSACTION: OutputKind = {
   },
 };
 
-const subcommand = (name: string, summary: string) =>
+const subcommand = (name: string, summary: string, description: string) =>
   networkCommand(name)
     .summary(summary)
-    .description(`${summary[0]!.toUpperCase()}${summary.slice(1)}.`)
+    .description(description)
     .option('--proof <file>', 'save the proof of the answer to this file, for `synod verify`')
     .option('--overwrite', 'replace an output file if it exists and is an earlier output of the same kind')
     .addOption(timeoutOption('how long to wait for a proved answer', '90s'))
     .option('--json', 'print the answer as JSON');
 
 const defineSend = () =>
-  subcommand('send', 'sign a JSON body as a user, submit it, and print its proved outcome')
+  subcommand(
+    'send',
+    'sign a JSON body as a user, submit it, and print its proved outcome',
+    'On success, the ledger is proved to have applied this body under its id.',
+  )
     .argument('<body>', "the JSON object that the ledger's method `apply` gets")
     .requiredOption('--key <file>', "the user's key file, from `synod keys generate`")
     .addOption(passphraseFileOption())
@@ -90,7 +94,11 @@ const defineSend = () =>
     .option('--save <file>', 'save the signed transaction to this file before it is sent, for `synod ledger fate`');
 
 const defineList = () =>
-  subcommand('list', 'print the keys that begin with a prefix, and their values, with a proof that none is missing')
+  subcommand(
+    'list',
+    'print the keys that begin with a prefix, and their values, with a proof that none is missing',
+    'On success, the output is proved to have every current key with the prefix, up to --limit.',
+  )
     .argument('[prefix]', 'the beginning of the keys (default: all keys)')
     .option('--after <key>', 'begin after this key')
     .option('--limit <n>', 'print one page of at most this many keys (default: all pages)', integerParser(1, 256));
@@ -108,12 +116,20 @@ export const ledgerCommand = () =>
     )
     .addCommand(defineSend().action(withLedgerExitCodes(sendTransaction)))
     .addCommand(
-      subcommand('fate', 'print the status and outcome of a transaction that was sent before')
+      subcommand(
+        'fate',
+        'print the status and outcome of a transaction that was sent before',
+        'On success, the ledger is proved to have applied this transaction, or its body under the same id.',
+      )
         .argument('<transaction>', 'the file from `send --save`, or the signed transaction in hex')
         .action(withLedgerExitCodes(queryFate)),
     )
     .addCommand(
-      subcommand('get', 'print the current value of a key')
+      subcommand(
+        'get',
+        'print the current value of a key',
+        'On success, the printed value is proved to be the current value of this key.',
+      )
         .argument('<key>', 'the key')
         .action(withLedgerExitCodes(printValue)),
     )
@@ -122,6 +138,7 @@ export const ledgerCommand = () =>
       'after',
       `
 The exit code of \`send\` and \`fate\` is 0 for applied, 1 for refused or conflict, 7 for never, and otherwise 8.
+It is also 8 if the transaction is applied, but the file of --proof could not be written.
 After 7 or 8, send again only with the same --id and --first-attempt. If that is no longer safe, \`send\` exits with 2.
 The exit code of \`get\` is 1 if the key is proved to be absent.
 
@@ -273,13 +290,14 @@ async function printFate(fate: Fate, saveProof: ProofSaver, options: FateOptions
 
   if (fate.status === 'never')
     printNotice(`Another attempt may have paid the order. ${describeSafeRetry(fate.bytes, options.firstAttempt)}`);
-  // Another exit code would tell a script that the payment has failed.
-  await saveProof(fate).catch((failure: unknown) =>
+  await saveProof(fate).catch((failure: unknown) => {
+    // The code 0 would promise the file, and 1 would say that the payment has failed. After 8, a script asks again.
+    if (fate.status === 'applied') process.exitCode = EXIT.open;
     printNotice([
       `the proof is not saved: ${errorMessageOf(failure)}`,
       `get it with: ${fateCommandFor(fate.bytes, options)} --proof FILE`,
-    ]),
-  );
+    ]);
+  });
 }
 
 function describeFate(fate: Fate): string {
@@ -317,12 +335,17 @@ async function listKeys(prefix: string | undefined, options: OptionsOf<typeof de
   const saveProof = planProof(options);
   for await (const page of (await createLedgerClient(options)).pages({ prefix, after, limit })) {
     const { entries, next, height, time } = page;
+    if (next !== null && limit === undefined && options.proof !== undefined)
+      throw usageError(
+        'the list has more keys than one proof covers',
+        'Give --limit for the proof of one page, and then --after for the next one.',
+      );
+
     await saveProof(page);
     if (options.json) await writeJson({ entries, next, height, time });
     else for (const [key, value] of entries) await writeLine(`${jsonForDisplay(key)} ${jsonForDisplay(value)}`);
 
-    // A proof covers one page.
-    if (next === null || (limit === undefined && options.proof === undefined)) continue;
+    if (next === null || limit === undefined) continue;
     const advice = canBeArgument(next)
       ? commandLine`give --after ${next}`
       : 'give another --limit, or none and no --proof';

@@ -23,7 +23,7 @@ const exits: Record<keyof typeof EXIT, string> = {
   tooFew: '`audit`: chains fork, and these files name fewer than f+1 members',
   never:
     '`ledger`: these bytes are proved to be never applied, but another attempt may have paid; send again only with the same `--id` and `--first-attempt`',
-  open: '`ledger`: the fate is unknown or pruned; send again only with the same `--id` and `--first-attempt`',
+  open: '`ledger`: the fate is unknown or pruned, or its proof could not be saved; send again only with the same `--id` and `--first-attempt`',
   blocksLost: '`restore`, `backup --check BACKUP`: all work is done, but the backup has lost blocks',
   interrupted: 'interrupted',
 };

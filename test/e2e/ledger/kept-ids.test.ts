@@ -4,8 +4,11 @@
 import { readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
+import { users } from '../../../apps/examples/accounts/users.ts';
+import { LedgerClient } from '../../../client/index.ts';
 import { eventually } from '../../support/eventually.ts';
 import { EpochNet } from '../../support/hosts/epoch-net.ts';
+import { synod } from '../../support/program.ts';
 import { step } from '../../support/step.ts';
 import { testdir } from '../../support/testdir.ts';
 
@@ -58,4 +61,17 @@ t.test('[FATE-12] [FATE-13] own ids need a first attempt until the switch', asyn
   writeFileSync(path('copy.signed'), `\uFEFF${readFileSync(path('c.signed'), 'utf8').toUpperCase()}`, 'utf16le');
   t.match(await use('fate', 'copy.signed'), { code: 0, stdout: /^applied/ });
   t.match(await use('list', '--limit', '1'), { stderr: "give --after 'a $b'" });
+
+  step(t, 'a proof that is not saved is no success');
+  const withoutRoom = { cwd: net.dir, through: ['bash', '-c', `trap '' XFSZ; ulimit -f 1; exec "$0" "$@"`] };
+  const unsaved = await synod(['ledger', 'fate', 'c.signed', '--proof', 'lost.json', '--network', 'net'], withoutRoom);
+  t.match(unsaved, { code: 8, stdout: /^applied/, stderr: /the proof is not saved/ });
+
+  step(t, 'neither is a proof of only the first page');
+  const sender = new LedgerClient({ genesis: readFileSync(path('net/genesis.json')), url: net.api('node-1') }).as(
+    users.bob,
+  );
+  await Promise.all(Array.from({ length: 101 }, (_, at) => sender.send({ key: `many/${at}` })));
+  t.match(await use('list', 'many/', '--proof', 'many.json'), { code: 2, stdout: /^$/, stderr: /Give --limit/ });
+  t.has(await use('list', 'many/', '--proof', 'many.json', '--limit', '256'), { code: 0 });
 });
