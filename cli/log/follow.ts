@@ -29,8 +29,8 @@ const define = () =>
   readerCommand('follow')
     .summary('print each new block as it is decided')
     .description(
-      'Print the decided blocks in order, and keep waiting for new ones, like `tail -f`. Each block is verified ' +
-        'before it is printed.',
+      'On success, the output has the decided blocks in order and without a gap, and each one is verified. Without ' +
+        '--to, the command keeps waiting for new blocks, like `tail -f`.',
     )
     .option(
       '--from <position>',

@@ -42,8 +42,9 @@ const define = () =>
   networkCommand('submit')
     .summary('submit transactions, and wait until they are committed')
     .description(
-      'Submit transactions, and wait until they are committed. The command prints the block height, the index in ' +
-        'the block and the SHA-256 of each transaction. Without arguments or --file, it reads standard input.',
+      'On success, all transactions are in the chain for good, in the given order, unless --wait asks for less or ' +
+        'more. The command prints the block height, the index in the block and the SHA-256 of each transaction. ' +
+        'Without arguments or --file, it reads standard input.',
     )
     .argument('[transaction...]', 'each argument is submitted as one transaction, as UTF-8 text unless you give --hex')
     .option(

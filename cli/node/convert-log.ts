@@ -19,8 +19,8 @@ export function convertLogCommand() {
   return new Command('convert-log')
     .summary("convert a stopped node's block store between RocksDB and LevelDB")
     .description(
-      'Convert the block store (the log) of a stopped node between RocksDB and LevelDB. A node that cannot load ' +
-        'RocksDB does this by itself when it starts.',
+      'On success, the block store (the log) of this stopped node uses the chosen engine, and has lost no block. A ' +
+        'node that cannot load RocksDB converts its log by itself when it starts.',
     )
     .addArgument(nodeArgument())
     .addOption(

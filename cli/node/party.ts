@@ -73,8 +73,9 @@ const defineAdd = () =>
   recordCommand('add')
     .summary('keep further signed party files')
     .description(
-      'Verify signed party files, and keep them beside the genesis file. No kept file is replaced, and a file ' +
-        "counts only with a member's keys. So the files may come from anybody, and the node may be running.",
+      "On success, this node keeps the verified party files, and knows each firm's issuer while the firm is a " +
+        "member. No kept file is replaced, and a file counts only with a member's keys. So the files may come from " +
+        'anybody, and the node may be running.',
     )
     .argument('<files...>', 'signed party files, or the genesis.parties.json of another node');
 
@@ -102,8 +103,8 @@ const defineRenew = () =>
   new Command('renew')
     .summary('write a new party.json for a running member')
     .description(
-      "Write a new party.json into a member's directory, with its present keys and address, and this issuer. The " +
-        'replica key signs it here, and your other keys with `synod genesis sign`. This changes nothing on the chain.',
+      "On success, the member's directory has a new party.json, with its present keys and address, and this issuer. " +
+        'The replica key signs it here, and your other keys with `synod genesis sign`. Nothing changes on the chain.',
     )
     .addArgument(nodeArgument())
     .requiredOption('--issuer <key>', "the public key of your party's issuer, in hex or as a file .pub")

@@ -46,8 +46,8 @@ const define = () =>
   new Command('probe')
     .summary('run a health check: liveness, readiness or end-to-end')
     .description(
-      'Check that the node on this host is alive, as a liveness probe for containers. With --url, check the ' +
-        'public URL end to end instead. The exit code is 0 if the check passes, and 1 if not.',
+      'On success, the node on this host is alive, or with --url, a user has just had a transaction ordered through ' +
+        'that URL. Containers use the first check as their liveness probe. The exit code is 1 if the check fails.',
     )
     .addArgument(nodeArgument())
     .option('--ready', 'check readiness instead: the node must also have caught up, and be connected to a quorum')

@@ -23,9 +23,8 @@ const define = () =>
   new Command('transfer-leadership')
     .summary('make the replica on this host transfer leadership')
     .description(
-      'Make the replica on this host transfer leadership to another member, for example before maintenance. You ' +
-        'cannot choose that member. If another member already leads, the command succeeds. The replica keeps ' +
-        'running and voting.',
+      'On success, another member than the replica on this host leads. Use this before maintenance. You cannot ' +
+        'choose that member. The replica keeps running and voting.',
     )
     .addArgument(nodeArgument())
     .addOption(timeoutOption("how long to wait for the replica's answer", '15s'))
@@ -34,7 +33,6 @@ const define = () =>
       `
 Under PBFT, the replica also asks the other members not to make it the leader for ten minutes, even if it is not the
 leader now.
-The exit code is 0 if another member is the leader afterwards.
 
 Examples:
   $ synod node transfer-leadership net/node-0`,

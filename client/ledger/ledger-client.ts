@@ -140,7 +140,8 @@ export class LedgerClient<L = unknown> {
   }
 
   /**
-   * Submits signed bytes through the HTTP API, until their fate is proved or `timeoutMs` has passed.
+   * On success, which is the status `applied`, the ledger is proved to have applied this transaction once.
+   * The call submits the signed bytes through the HTTP API, until their fate is proved or `timeoutMs` has passed.
    * Repeating the call is safe. A timeout, or a node's refusal, gives the status `unknown`, and no exception.
    *
    * @throws {@link ClientError} only if this call has sent nothing: `transaction-invalid`, `transaction-too-large`, or
@@ -153,8 +154,8 @@ export class LedgerClient<L = unknown> {
   }
 
   /**
-   * Returns the fate of signed bytes, and does not submit them. If no node answers within `timeoutMs`, the status is
-   * `unknown`, with an `error`.
+   * On success, which is a fate with a `proof`, that fate of the signed bytes is proved. The call submits nothing.
+   * If no node answers within `timeoutMs`, the status is `unknown`, with an `error`.
    *
    * @throws {@link ClientError} `transaction-invalid`
    */
@@ -163,8 +164,8 @@ export class LedgerClient<L = unknown> {
   }
 
   /**
-   * Returns the outcome of a transaction, given as its bytes or as their SHA-256 in hex. Waits until the node has
-   * executed `height`.
+   * On success, the returned outcome is proved to be that of this transaction. Give the transaction as its bytes, or as
+   * their SHA-256 in hex. The call waits until the node has executed `height`.
    *
    * @throws {@link ClientError} `no-outcome` if the node knows none, or stays unavailable. The transaction may still
    *   get one later.
@@ -185,7 +186,8 @@ export class LedgerClient<L = unknown> {
   }
 
   /**
-   * Yields every outcome from the number `from` on, and waits for new ones. To resume, give the last `number` plus one.
+   * On success, each yielded outcome is proved, and none from the number `from` on is left out.
+   * The stream waits for new outcomes. To resume, give the last `number` plus one.
    * A node that is cut off, or hides outcomes, never passes for a quiet chain: see {@link OutcomesRequest.onStatus}.
    *
    * @throws {@link ClientError} with the action `retry` after an outage of `timeoutMs`, unless `onStatus` is given.
@@ -228,7 +230,7 @@ export class LedgerClient<L = unknown> {
   }
 
   /**
-   * Returns the value of a key. If the key is proved to be absent, `value` is undefined.
+   * On success, the returned value of the key is proved. If the key is proved to be absent, `value` is undefined.
    * The read is linearizable, unless `options.consistency` is `stale`.
    *
    * @throws {@link ClientError} `state-not-fresh` if the node's answer may be older than the call.
@@ -248,7 +250,7 @@ export class LedgerClient<L = unknown> {
   }
 
   /**
-   * [MAP-9] Returns the first entries of a prefix or a range, with the proof that none is missing.
+   * On success, the page is proved to have the first entries of the prefix or range, and to lack none (MAP-9).
    * Unless `next` is null, the range has more entries: ask again with `after: next`, or use {@link LedgerClient.pages}.
    * A page may have fewer entries than `limit`, although the range has more.
    *
@@ -266,7 +268,7 @@ export class LedgerClient<L = unknown> {
   }
 
   /**
-   * Yields every page of a range, in the order of the keys. No key appears twice.
+   * On success, the proved pages cover the whole range, in the order of the keys. No key appears twice.
    * An entry that exists from the call to the last page appears for certain.
    * Each page is complete at its own `height`, which never falls. If the heights differ, the pages are no snapshot.
    *

@@ -45,7 +45,8 @@ export interface SendOptions {
 /** Sends the transactions of one user. {@link LedgerClient.as} returns it. */
 export interface UserSender<L = unknown> {
   /**
-   * Signs the body, submits it, and returns its fate. Calls that are not awaited have no order.
+   * On success, which is the status `applied`, the ledger is proved to have applied this body once under its id.
+   * The call signs the body, submits it, and returns its fate. Calls that are not awaited have no order.
    * After `unknown`, `never` or an exception, call again with the same `id` and `firstAttemptAt`. After `refused`, use
    * a new id.
    *
