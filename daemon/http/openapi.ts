@@ -128,9 +128,8 @@ function toOpenapiOperation(operation: Operation, tag: string) {
   for (const status of new Set(codes.map((code) => problems[code][0]))) {
     const lines = codes.flatMap((code) => (problems[code][0] === status ? `- \`${code}\`: ${problems[code][1]}` : []));
     const isTemporary = status === 429 || status === 503;
-    const hasProvedParts = codes.includes('outcome-missing') && status === problems['outcome-missing'][0];
     responses[status] = {
-      ...describeResponse(hasProvedParts ? schemas.outcomeMissing : schemas.error, lines.join('\n')),
+      ...describeResponse(schemas.error, lines.join('\n')),
       ...(isTemporary && { headers: { ...retryAfter, ...(accepted && body && status === 503 && location) } }),
     };
   }

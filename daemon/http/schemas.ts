@@ -57,28 +57,6 @@ const incompleteSearch = {
   location: text.optional().describe('If a search has stopped early: the path at which any node goes on with it.'),
 };
 
-export const error = z.object({
-  error: z.object({
-    code: z.enum(Object.keys(problems) as ProblemCode[]),
-    message: text,
-    field: text.optional().describe('Which part of the request is to blame.'),
-    mayBeOrdered: z
-      .boolean()
-      .optional()
-      .describe('In every error of a submission: false if this request has ordered nothing, and never will.'),
-    retryable: z
-      .boolean()
-      .optional()
-      .describe('In every error of a submission: true if the same request can succeed later, or at another node.'),
-    ...incompleteSearch,
-    location: text
-      .optional()
-      .describe(
-        'With `undecided` and `outcome-pending`: the path at which any node tells what has become of the bundle. If a search has stopped early: the path at which any node goes on with it.',
-      ),
-  }),
-});
-
 // ---- transactions and blocks ----------------------------------------------------------------------------------------
 
 export const transactionReceipt = receiptSchema;
@@ -131,14 +109,36 @@ export const committed = z.object({
   omitted: omission.optional(),
 });
 
-export const outcomeMissing = committed.omit({ status: true }).extend({
-  ...error.shape,
-  unproven: z
-    .array(z.object({ index: count, reason: text, location: text.optional().describe('The path of the outcome.') }))
-    .describe(
-      "The request's transactions without an outcome. The node only claims each reason; GET /v1/fates/{transaction} has a proof.",
-    ),
-});
+export const error = z
+  .object({
+    error: z.object({
+      code: z.enum(Object.keys(problems) as ProblemCode[]),
+      message: text,
+      field: text.optional().describe('Which part of the request is to blame.'),
+      mayBeOrdered: z
+        .boolean()
+        .optional()
+        .describe('In every error of a submission: false if this request has ordered nothing, and never will.'),
+      retryable: z
+        .boolean()
+        .optional()
+        .describe('In every error of a submission: true if the same request can succeed later, or at another node.'),
+      ...incompleteSearch,
+      location: text
+        .optional()
+        .describe(
+          'With `undecided` and `outcome-pending`: the path at which any node tells what has become of the bundle. If a search has stopped early: the path at which any node goes on with it.',
+        ),
+    }),
+    ...committed.omit({ status: true }).partial().shape,
+    unproven: z
+      .array(z.object({ index: count, reason: text, location: text.optional().describe('The path of the outcome.') }))
+      .optional()
+      .describe(
+        "The request's transactions without an outcome. The node only claims each reason; GET /v1/fates/{transaction} has a proof.",
+      ),
+  })
+  .describe('Only `outcome-missing` has fields beside `error`: the block, and all that is proved.');
 
 export const submitted = committed
   .partial({ height: true, time: true, blockHash: true, firstTransaction: true })

@@ -369,7 +369,7 @@ function bundleLocation({ digest, firstInBundle, lifetime }: BundlePosition, cou
 function outcomeMissingReply(
   { status: _, ...provedParts }: ReturnType<typeof committedToJson>,
   unproven: ProvedOutcomes['unproven'],
-): Reply<JsonOf<typeof schemas.outcomeMissing>> {
+): Reply<JsonOf<typeof schemas.error>> {
   return jsonReply(OUTCOME_MISSING.status, { error: problemToJson(OUTCOME_MISSING), ...provedParts, unproven });
 }
 
