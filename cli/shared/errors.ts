@@ -100,6 +100,10 @@ export const commandErrors = {
   ],
   'operator-unknown': [usage, 'the key is not an operator key of the current members; sign with one that is'],
   'control-overtaken': [failure, 'another reconfiguration took effect first; draft and sign this change again'],
+  'control-undone': [
+    failure,
+    'the reconfiguration took effect, but a later one has undone it; draft and sign it again',
+  ],
   'control-not-decided': [
     failure,
     'the reconfiguration has not taken effect, but may still do so; see `synod change show`',
@@ -108,6 +112,22 @@ export const commandErrors = {
   'issuer-of-other-party': [
     usage,
     'the change removes the issuer of a member that stays; check the key, or confirm with `--issuer-of NAME`',
+  ],
+  'issuer-left-behind': [
+    usage,
+    "the change leaves an issuer's key with a firm or operator that leaves; use `change party remove`, or add `--keep-issuer`",
+  ],
+  'grant-loses': [
+    usage,
+    'the new grant lacks the end or the name of the present one; give them, or add `--drop-end` or `--drop-name`',
+  ],
+  'grant-unknown': [
+    failure,
+    'the revocation has removed nothing, because this issuer had no grant of the key; see `synod grant list`',
+  ],
+  'grant-unconfirmed': [
+    notProved,
+    "the revocation is decided, but no node has shown that the key had a grant; check `synod grant list` in a node's folder",
   ],
   'grant-ended': [usage, "the allowlist entry has already expired by the chain's time; give a later `--until`"],
   'grant-not-decided': [failure, 'the grant may still be ordered; check `synod grant list`'],
@@ -311,6 +331,9 @@ const keyAdvice: Partial<Record<KeyErrorCode | GuardErrorCode, string>> = {
   'key-without-sign-state':
     'Make a new key together with its sign-state, and name that key in the config: `synod keys generate FILE ' +
     '--sign-state GENESIS`.',
+  'key-passphrase-end':
+    'No key was written. Remove that character from the file, the variable or the typed text. A key that was ' +
+    'encrypted with the character still needs it.',
   'key-passphrase-encoding': 'Save the passphrase as UTF-8, or switch the terminal to UTF-8.',
   'key-passphrase-missing':
     'Give --passphrase-file FILE, name a passphraseFile in the config, or set SYNOD_PASSPHRASE.',

@@ -47,6 +47,7 @@ t.test('rotate prints the line of create, keeps the lifetime, and says when each
     ['shop', token, /does not know that token/],
     ['shopp', again.token, /there is no token shopp/],
     [again.token, '', /^(?!.*synod_shop).*not the name of a token/s],
+    ['shop --overlap 48', again.token, /a time with its unit/],
     ['shop --overlap 99999999d', again.token, /overlap is too long/],
   ] as const)
     t.match(await rotate(`${words} net/node-0`, input), { code: 2, stdout: /^$/, stderr });

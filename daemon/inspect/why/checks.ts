@@ -231,7 +231,8 @@ export const warningChecks = [
   {
     code: 'grant-due',
     find: ({ expiries }) => expiries?.grant,
-    remedy: 'ask the issuer to run `synod grant add` for that key again; if it is no longer needed, revoke the grant',
+    remedy:
+      'ask the issuer to run `synod grant add` for that key again, with its `--name` and a later `--until`; if it is no longer needed, revoke the grant',
     alertAfterMs: 0,
   },
   { code: 'certificate-due', find: findCertificateWarning('expires-soon'), alertAfterMs: 0 },
