@@ -32,6 +32,7 @@ export const keySentences = {
   'key-passphrase': 'the passphrase is wrong, or the key file is damaged',
   'key-passphrase-missing': 'the key is encrypted and no passphrase was given',
   'key-passphrase-encoding': 'the passphrase is not UTF-8',
+  'key-passphrase-end': 'the new passphrase ends with a blank or an invisible character',
   'key-device': 'the device has not signed with this key',
   'key-mismatch': 'the secret in the key file does not belong to the public key in it',
   'key-without-sign-state': 'the next key has no sign-state file beside it, so it could not vote',

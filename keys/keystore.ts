@@ -14,7 +14,7 @@ import { errnoOf, KeyError } from './errors.ts';
 import { createFileExclusively } from './exclusive-file.ts';
 import { encryptionContextOf, type KeyFile, type LoadedKey, openKeyFile } from './key-file.ts';
 import { exportSeed, type SecretKey } from './keypair.ts';
-import { type PassphraseSource, readPassphrase } from './passphrase.ts';
+import { type PassphraseSource, readNewPassphrase, readPassphrase } from './passphrase.ts';
 import { announceSecretAccess } from './secret-access.ts';
 import { classifySecretMode, formatMode } from './secret-mode.ts';
 import { decodeTextFile } from './text-file.ts';
@@ -39,7 +39,7 @@ export type SaveKeyOptions = {
 
 /**
  * [KEY-2] Writes a key file atomically with mode 0600, and syncs the file and its directory.
- * @throws KeyError key-file-exists, key-file-io, key-passphrase-missing
+ * @throws KeyError key-file-exists, key-file-io, key-passphrase-missing, key-passphrase-end
  */
 export async function saveKey(options: SaveKeyOptions): Promise<void> {
   announceSecretAccess();
@@ -76,7 +76,7 @@ export async function loadKey({ path, passphrase, rootOpensAny = false }: LoadKe
 async function buildKeyFile(options: SaveKeyOptions): Promise<KeyFile> {
   const publicKey = toHex(options.secret.publicKey);
   // Read the passphrase first, so that no seed is in memory during the prompt.
-  const passphrase = options.protection === 'encrypted' ? await readPassphrase(options.passphrase) : undefined;
+  const passphrase = options.protection === 'encrypted' ? await readNewPassphrase(options.passphrase) : undefined;
 
   const seed = exportSeed(options.secret);
   try {

@@ -40,6 +40,34 @@ export async function readPassphrase(source: PassphraseSource): Promise<string> 
   return passphrase;
 }
 
+/** Blanks, control characters, and all others that a screen does not show, such as the empty Braille pattern. */
+const INVISIBLE = /[\p{White_Space}\p{Cc}\p{Cf}\p{Default_Ignorable_Code_Point}\u2800]/u;
+
+const CHARACTER_NAMES: Readonly<Record<string, string>> = {
+  ' ': 'space',
+  '\t': 'tab',
+  '\n': 'line feed',
+  '\r': 'carriage return',
+  '\u00A0': 'no-break space',
+  '\u200B': 'zero width space',
+};
+
+/**
+ * [KEY-7] Returns the passphrase for a new key. A person who reads it would miss an invisible character at its end,
+ * and could never open the key. The error names that character, which is then no part of any passphrase.
+ * @throws KeyError key-passphrase-end, or an error of `readPassphrase`
+ */
+export async function readNewPassphrase(source: PassphraseSource): Promise<string> {
+  const passphrase = await readPassphrase(source);
+  const last = [...passphrase].at(-1) ?? '';
+  if (!INVISIBLE.test(last)) return passphrase;
+
+  const codePoint = `U+${last.codePointAt(0)!.toString(16).toUpperCase().padStart(4, '0')}`;
+  const origin =
+    source.from === 'file' ? { path: source.path } : source.from === 'environment' && { variable: source.name };
+  throw new KeyError('key-passphrase-end', { [CHARACTER_NAMES[last] ?? 'character']: codePoint, ...origin });
+}
+
 /** The same passphrase for several keys. The source is read when the first encrypted key needs it, and never again. */
 export function cachedPassphraseSource(source: PassphraseSource): PassphraseSource {
   let passphrase: Promise<string> | undefined;

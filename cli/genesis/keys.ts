@@ -61,7 +61,9 @@ Examples:
   keys
     .command('encrypt')
     .summary('encrypt a key file with a passphrase')
-    .description('Encrypt a key file that has no passphrase yet. The file is replaced, and the key stays the same.')
+    .description(
+      'On success, this file has the same key, and opens only with the passphrase. Its copies stay unencrypted.',
+    )
     .argument('<file>', 'the key file')
     .addOption(passphraseFileOption())
     .action(encryptKeyFile);
@@ -69,7 +71,7 @@ Examples:
   keys
     .command('decrypt')
     .summary('remove the passphrase from a key file')
-    .description('Remove the passphrase from a key file. The file is replaced by an unencrypted one with the same key.')
+    .description('On success, this file has the same key, and opens without a passphrase.')
     .argument('<file>', 'the key file')
     .addOption(passphraseFileOption())
     .action(decryptKeyFile);
@@ -80,8 +82,9 @@ const defineGenerate = () =>
   offlineCommand('generate')
     .summary('create a new key, and print its public key')
     .description(
-      "Create a new key file, and print the public key. With --party, prepare one organisation's files for `synod " +
-        'genesis` instead.',
+      'On success, each file has a new key that opens with the passphrase as you see it, or with none if you give ' +
+        "--unencrypted. The command prints the public keys. With --party, it prepares one organisation's files for " +
+        '`synod genesis` instead.',
     )
     .argument(
       '<files...>',

@@ -6,12 +6,14 @@
 
 import { randomUUID } from 'node:crypto';
 import { existsSync, realpathSync, renameSync, rmSync } from 'node:fs';
+import { dirname } from 'node:path';
 import { Option } from 'commander';
 import { z } from 'zod';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { passphraseSource } from '../../daemon/config.ts';
 import { errnoOf, KeyError } from '../../keys/errors.ts';
+import { syncDirectory } from '../../keys/exclusive-file.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { loadKey, saveKey } from '../../keys/keystore.ts';
 import type { PassphraseSource } from '../../keys/passphrase.ts';
@@ -86,6 +88,8 @@ export async function rewriteKeyFile(link: string, secret: SecretKey, passphrase
     // Check that the new file is readable before it replaces the key.
     await loadKey({ path: draft, ...(passphrase === null ? {} : { passphrase: fixedPassphraseSource(passphrase) }) });
     renameSync(draft, path);
+    // A power loss must not bring the old file back.
+    await syncDirectory(dirname(path));
   } finally {
     rmSync(draft, { force: true });
   }

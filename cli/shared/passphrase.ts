@@ -5,7 +5,7 @@
 
 import { createInterface } from 'node:readline';
 import { passphraseSource } from '../../daemon/config.ts';
-import { readPassphrase } from '../../keys/passphrase.ts';
+import { readNewPassphrase, readPassphrase } from '../../keys/passphrase.ts';
 import { announceSecretAccess } from '../../keys/secret-access.ts';
 import { usageError } from './errors.ts';
 
@@ -22,14 +22,17 @@ export const asksKeyboard = (file: string | undefined): boolean => file === unde
 
 /** Returns undefined if no passphrase was given and there is no terminal. */
 export async function readOrPromptPassphrase({ file, purpose, isNew }: PassphraseRequest): Promise<string | undefined> {
-  if (!asksKeyboard(file)) return readPassphrase(passphraseSource(file ?? null));
+  // A new passphrase is checked here, before the command has changed any file.
+  const read = isNew ? readNewPassphrase : readPassphrase;
+  if (!asksKeyboard(file)) return read(passphraseSource(file ?? null));
   if (!process.stdin.isTTY || !process.stderr.isTTY) return undefined;
 
   const typed = await promptHidden(`Passphrase for ${purpose}: `);
   if (typed === '') throw usageError('the passphrase is empty', 'Use --unencrypted to keep the key without one.');
+  const passphrase = await read({ from: 'ask', ask: async () => typed });
   if (isNew && (await promptHidden('The same again: ')) !== typed)
     throw usageError('the two passphrases differ', 'Try again.');
-  return typed;
+  return passphrase;
 }
 
 export async function requirePassphrase(question: PassphraseRequest): Promise<string> {
