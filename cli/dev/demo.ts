@@ -5,7 +5,7 @@
 
 import { Command, Option } from 'commander';
 import { protocolOption, replicaCountOf } from '../shared/options.ts';
-import { integerParser, parseTimeout } from '../shared/values.ts';
+import { integerParser, parseDelay } from '../shared/values.ts';
 
 const define = () =>
   new Command('demo')
@@ -37,7 +37,7 @@ const define = () =>
     )
     .addOption(
       new Option('--pace <time>', 'the time between two bundles; 0ms sends them as fast as possible')
-        .argParser(parseTimeout)
+        .argParser(parseDelay)
         .default(40, '40ms'),
     )
     .option('--json', 'print the result as JSON, and the progress on standard error')

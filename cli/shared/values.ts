@@ -57,20 +57,30 @@ export function parseDecimal(text: string): number {
 
 const MS_PER_UNIT: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 
-/** Parses a duration such as 500ms, 30s, 2m, 8h or 3d, and returns milliseconds. A bare number means seconds. */
+/** Parses a duration such as 500ms, 30s, 2m, 8h or 3d, and returns milliseconds. Only 0 needs no unit. */
 export function parseDuration(text: string): number {
-  const [, digits = '', unit = 's'] = /^([\d.]+)(ms|s|m|h|d)?$/.exec(text) ?? [];
-  const ms = Math.round(Number(digits) * MS_PER_UNIT[unit]!);
-  if (DECIMAL.test(digits) && Number.isSafeInteger(ms)) return ms;
-  throw new InvalidArgumentError('a time such as 500ms, 30s or 2m, without a mark between thousands.');
+  const [, digits = '', unit] = /^([\d.]+)(ms|s|m|h|d)?$/.exec(text) ?? [];
+  const ms = Math.round(Number(digits) * MS_PER_UNIT[unit ?? 'd']!);
+  if (!DECIMAL.test(digits) || !Number.isSafeInteger(ms))
+    throw new InvalidArgumentError('a time such as 500ms, 30s or 2m, without a mark between thousands.');
+  if (unit !== undefined || Number(digits) === 0) return ms;
+  throw new InvalidArgumentError(
+    `a time with its unit: ${digits}ms, ${digits}s, ${digits}m, ${digits}h or ${digits}d.`,
+  );
 }
 
 /** Parses a duration for a timer. Node fires a timer of 25 days or more at once. */
-export function parseTimeout(text: string): number {
+export function parseDelay(text: string): number {
   const ms = parseDuration(text);
   if (ms <= 24 * MS_PER_UNIT.d!) return ms;
   throw new InvalidArgumentError('a time of at most 24d.');
 }
+
+/**
+ * Parses a `--timeout`. A bare number means seconds, as in curl and in each default. From 1000 on it could as well mean
+ * milliseconds, so it needs its unit.
+ */
+export const parseTimeout = (text: string): number => parseDelay(Number(text) < 1000 ? `${text}s` : text);
 
 /** Returns milliseconds since 1970. The zone is required, so that all hosts read the same time. */
 export function parseZonedTime(text: string): number {

@@ -222,7 +222,7 @@ const program = new Command('bench')
   .option('--delay <ms>', 'links: delay between members, in each direction; uses the relay', integerParser(0, 1_000), 0)
   .option('--relay', 'links: use the relay in user space, even as root')
   .option(
-    '--warmup <n>',
+    '--warmup <seconds>',
     'links, users, ledger, distance, protocols: seconds of load before synod is first measured',
     integerParser(0, 600),
     15,

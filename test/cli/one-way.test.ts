@@ -23,6 +23,7 @@ import {
   integerParser,
   looksLikeHash,
   parseDecimal,
+  parseDelay,
   parseDuration,
   parseFutureTime,
   parseHash,
@@ -99,8 +100,13 @@ t.test('a value means one thing, or is refused', async (t) => {
   const kinds: readonly (readonly [(text: string) => unknown, Record<string, unknown>, readonly string[]])[] = [
     [integerParser(1), { 100000: 100_000 }, ['100.000', '100,000', '1e3', '0x10', ' 1', '', '0', '9007199254740993']],
     [parseDecimal, { '2.5': 2.5, '0.125': 0.125, '1000.125': 1000.125 }, ['1.500', '1,5', '1e3', '.5', 'Infinity']],
-    [parseDuration, { '1.5s': 1500, 30: 30_000, '365d': 365 * 86_400_000 }, ['1.500ms', '1M', '1h30m', '-1s', '1.2.3']],
-    [parseTimeout, { '24d': 24 * 86_400_000 }, ['25d']],
+    [
+      parseDuration,
+      { '1.5s': 1500, 0: 0, '365d': 365 * 86_400_000 },
+      ['48', '0.5', '1.500ms', '1M', '1h30m', '-1s', '1.2.3'],
+    ],
+    [parseDelay, { '24d': 24 * 86_400_000, 0: 0 }, ['25d', '40']],
+    [parseTimeout, { 30: 30_000, '2.5': 2500, '5000ms': 5000 }, ['25d', '5000', '1.500', '', '1e2']],
     [parsePortRange, { '2000-3000': [2000, 3000] }, ['3000-2000', '2000', '2000-70000']],
     [
       parseFutureTime,
