@@ -7,48 +7,48 @@
 // not by the clock of this host.
 //
 // A transaction names one client (GRANT-4). For several clients, such as a ledger and its observer, the command opens
-// the issuer's key once, and signs one transaction for each, with consecutive serial numbers.
+// the issuer's key once, and signs one transaction for each, with consecutive serial numbers. submit-grants.ts
+// submits them, and checks their effect.
 
-import { setTimeout as sleep } from 'node:timers/promises';
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { z } from 'zod';
-import { ClientError } from '../../client/errors.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
-import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
-import * as schemas from '../../daemon/http/schemas.ts';
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { formatDuration } from '../../daemon/inspect/why/words.ts';
 import { Authority } from '../../keys/authority.ts';
 import { SecretKey } from '../../keys/keypair.ts';
-import { type Grant, grantChangeIn, NO_END, SHARE_MAX } from '../../protocol/chain/grant.ts';
-import type { EpochDocument } from '../../protocol/verify/verify.ts';
-import { withClient, withTimeout } from '../shared/clients.ts';
+import { type Grant, type GrantChange, grantChangeIn, NO_END, SHARE_MAX } from '../../protocol/chain/grant.ts';
 import { hexBytes } from '../shared/control-file.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
 import { fromCheckedHex, readJsonFile, tryReadJsonFile } from '../shared/input-files.ts';
 import { openSigningKey, resolvePublicKey, signWithOption } from '../shared/key-files.ts';
-import { announceDefaultTarget, findEndpoints, findNetwork, type Network, networkCommand } from '../shared/network.ts';
+import { announceDefaultTarget, findEndpoints, findNetwork, networkCommand, readNetwork } from '../shared/network.ts';
 import { collectValues, type OptionsOf, passphraseFileOption, timeoutOption } from '../shared/options.ts';
 import { formatTable, printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { type OutputKind, overwriteOption, PUBLIC, planOutput } from '../shared/output-files.ts';
 import { dropUnrecoveredEndpoints, fetchEpochsFromAll } from '../shared/replica-epochs.ts';
-import { fetchGrants, type GrantLists } from '../shared/replica-http.ts';
+import { fetchGrants } from '../shared/replica-http.ts';
 import { integerParser, parseFutureTime } from '../shared/values.ts';
 import { surveyCurrentEpoch } from './control.ts';
-import { describeRemainingRights } from './leavers.ts';
+import { fetchGrantView, findGrantApis, type SignedGrant } from './grant-views.ts';
 import { parseName } from './member.ts';
+import {
+  type DropOptions,
+  describeExpiry,
+  describeGrant,
+  fetchChainHead,
+  isRevocation,
+  requireSoundGrants,
+  submitGrants,
+  TOKENS_STAY,
+} from './submit-grants.ts';
 
-const POLL_MS = 100;
 const CLIENTS_MAX = 32;
 /** Room for the transactions of that many clients. */
 const FILE_BYTES_MAX = 1 << 14;
 
 /** The file has no readable field. Another field is refused, because the issuer has not signed it. */
 const fileSchema = z.strictObject({ grant: z.union([hexBytes, z.array(hexBytes).min(1).max(CLIENTS_MAX)]) });
-
-interface SignedGrant {
-  readonly transaction: Bytes;
-  readonly change: Omit<Grant, 'issuer'>;
-}
 
 const GRANT_FILE: OutputKind = {
   name: 'a grant file',
@@ -76,13 +76,16 @@ const defineSigning = (name: string) =>
     )
     .addOption(overwriteOption(GRANT_FILE));
 
+const dropEndOption = () => new Option('--drop-end', 'let a grant without an end replace one that has an end');
+const dropNameOption = () => new Option('--drop-name', 'let a grant without a name replace one that has a name');
+
 const defineAdd = () =>
   defineSigning('add')
     .summary('put clients on the allowlist')
     .description(
-      'Put clients on the allowlist, so that they may submit transactions and read blocks. If the issuer has ' +
-        "already listed a client, the client's --name, --share and --until are replaced. The change is submitted at once, " +
-        'unless you give --out.',
+      'On success, these clients may submit transactions and read blocks, or with --out, the file has their signed ' +
+        "grants. A new grant replaces this issuer's present one, with its --name, --share and --until. If a node shows " +
+        'that a name or an end would be lost, the command refuses.',
     )
     .option(
       '--name <name>',
@@ -101,7 +104,9 @@ const defineAdd = () =>
       '--until <date>',
       'the entry expires at this time, such as 2040-01-31 or 2040-01-31T12:00Z (default: never)',
       parseFutureTime,
-    );
+    )
+    .addOption(dropEndOption().conflicts('until'))
+    .addOption(dropNameOption().conflicts('name'));
 
 type SubmitOptions = OptionsOf<typeof define>;
 type SignOptions = OptionsOf<typeof defineSigning> & Partial<OptionsOf<typeof defineAdd>>;
@@ -128,13 +133,20 @@ Examples:
   const revoke = defineSigning('revoke')
     .summary('remove clients from the allowlist')
     .description(
-      'Remove the entry that this issuer has made for each client. An entry from another issuer stays valid, and the ' +
-        'command that submits the revocation warns of it.',
+      'On success, each client had a grant of this issuer and has lost it, or with --out, the file has the signed ' +
+        'revocations. A revocation is always submitted, but the command fails unless a node has shown the grant, so ' +
+        "run it in a running node's folder. It names any other issuer that still grants the key. It ends no token: a " +
+        'token still reads until `synod node token revoke`.',
     );
   const send = define('submit')
     .summary('submit an allowlist change that was signed offline')
-    .description('Submit an allowlist change that an issuer has signed offline. This needs no key.')
-    .argument('<file>', 'the file that `synod grant add` or `synod grant revoke` wrote with --out');
+    .description(
+      'On success, the grants or revocations in this file are in effect, also if an earlier run has submitted them. ' +
+        'This needs no key, and makes the checks of `synod grant add` and `synod grant revoke`.',
+    )
+    .argument('<file>', 'the file that `synod grant add` or `synod grant revoke` wrote with --out')
+    .addOption(dropEndOption())
+    .addOption(dropNameOption());
   const show = define('list')
     .summary('list the issuers and the clients on the allowlist')
     .description('List the issuers, and the clients that each has put on the allowlist.')
@@ -147,14 +159,6 @@ Examples:
     .addCommand(show.action(listGrants));
 }
 
-const describeExpiry = (end: number, now = Date.now()): string =>
-  end === NO_END ? 'no end' : `${end > now ? 'until' : 'ended'} ${new Date(end).toISOString()}`;
-
-const describeGrant = ({ client, name, share, end }: Omit<Grant, 'issuer'>): string =>
-  share === 0
-    ? `revoke this issuer's grant of ${toHex(client)}`
-    : `grant ${toHex(client)}${name ? ` (${name})` : ''}, share ${share}, ${describeExpiry(end)}`;
-
 /** Returns each client's public key with its name. @throws CommandError */
 function resolveClients(clients: readonly string[], names: readonly string[] = []): Pick<Grant, 'client' | 'name'>[] {
   if (clients.length > CLIENTS_MAX)
@@ -166,7 +170,12 @@ function resolveClients(clients: readonly string[], names: readonly string[] = [
     );
 
   const parsedNames = names.map((name) => parseName(name));
-  return clients.map((client, index) => ({ client: resolvePublicKey(client), name: parsedNames[index] ?? '' }));
+  const keys = clients.map(resolvePublicKey);
+  // The later name would replace the earlier one.
+  const repeated = keys.find((key, index) => keys.slice(0, index).some((each) => equalBytes(each, key)));
+  if (repeated !== undefined && names.length > 0)
+    throw usageError(`the client ${toHex(repeated)} is given twice`, 'Give each client once, with one name.');
+  return keys.map((client, index) => ({ client, name: parsedNames[index] ?? '' }));
 }
 
 async function signGrantChanges(given: readonly string[], options: SignOptions): Promise<void> {
@@ -177,14 +186,12 @@ async function signGrantChanges(given: readonly string[], options: SignOptions):
   const issuer = await openSigningKey(options);
   const secret = issuer instanceof SecretKey ? issuer : SecretKey.generate();
 
-  // The client API proves the current epoch also to a host that knows no HTTP API.
-  const fetchCurrentEpoch = () =>
-    withClient({ network: findNetwork(options), key: secret }, async ({ epochs }) => epochs.last);
-  const {
-    chainId,
-    epoch,
-    issuers = [],
-  } = out === undefined ? await fetchCurrentEpoch() : (await surveyCurrentEpoch(options)).epoch;
+  const network = output === undefined ? findNetwork(options) : readNetwork(options);
+  const head =
+    output === undefined
+      ? await fetchChainHead(network, secret)
+      : { epoch: (await surveyCurrentEpoch(options)).epoch, height: 0 };
+  const { chainId, epoch, issuers = [] } = head.epoch;
   if (!issuers.some((key) => equalBytes(key, issuer.publicKey)))
     throw new CommandError({
       code: 'issuer-unknown',
@@ -193,22 +200,35 @@ async function signGrantChanges(given: readonly string[], options: SignOptions):
         'Operators name issuers with `synod change param issuers`. If a later epoch has begun, give --epochs FILE.',
     });
 
+  const changes = clients.map(
+    (client, index): GrantChange => ({
+      ...client,
+      issuer: issuer.publicKey,
+      share,
+      end,
+      epoch,
+      serial: serial + index,
+    }),
+  );
+  if (output !== undefined)
+    requireSoundGrants(changes, head.epoch, await fetchGrantView(await findGrantApis(network), 0), options);
+
   const grants: SignedGrant[] = [];
-  for (const [index, client] of clients.entries()) {
-    const change = { ...client, share, end, epoch, serial: serial + index };
+  for (const change of changes) {
     if (options.signWith !== undefined) printNotice(`to be signed: ${describeGrant(change)}`);
     grants.push({ change, transaction: await new Authority(issuer).signGrant(chainId, change) });
   }
-  if (output === undefined) return submitGrants(grants, options, secret);
+  if (output === undefined) return submitGrants(grants, { ...options, network, head, key: secret });
 
   // The release before this one reads only a single transaction, and not a list of one.
   const transactions = grants.map(({ transaction }) => toHex(transaction));
   await output.write(`${JSON.stringify({ grant: grants.length === 1 ? transactions[0] : transactions })}\n`, PUBLIC);
   for (const { change } of grants)
     await writeLine(`${out}: ${describeGrant(change)}; submit it before any later file of this issuer`);
+  if (isRevocation({ share })) printNotice(TOKENS_STAY);
 }
 
-function submitGrantFile(file: string, options: SubmitOptions): Promise<void> {
+async function submitGrantFile(file: string, options: SubmitOptions & DropOptions): Promise<void> {
   announceDefaultTarget(options);
   const malformedError = (problem: string) =>
     usageError(`${file}: ${problem}`, 'Give a file that `synod grant` wrote with --out.');
@@ -219,115 +239,10 @@ function submitGrantFile(file: string, options: SubmitOptions): Promise<void> {
     if (change === null) throw malformedError('not a grant transaction');
     return { transaction, change };
   });
-  return submitGrants(grants, options);
-}
-
-/**
- * Submits each transaction after the one before it is decided, because a higher serial number voids the lower ones.
- * A refusal does not stop the rest, so a second run completes a file whose first run was interrupted.
- */
-async function submitGrants(grants: readonly SignedGrant[], options: SubmitOptions, key?: SecretKey): Promise<void> {
-  let refusal: unknown = null;
-  for (const [index, grant] of grants.entries()) {
-    try {
-      await submitGrant(grant, options, key);
-    } catch (error) {
-      if (grants.length === 1) throw error;
-      if (codeOf(error) !== 'grant-refused') {
-        for (const { change } of grants.slice(index + 1)) printNotice(`not sent: ${describeGrant(change)}`);
-        throw error;
-      }
-      printNotice(`refused, or decided in an earlier run (see \`synod grant list\`): ${describeGrant(grant.change)}`);
-      refusal = error;
-    }
-  }
-  if (refusal !== null) throw refusal;
-}
-
-/**
- * Submits the transaction, and waits for its receipt. If `key` is the issuer's, the connection need not wait
- * behind unauthenticated clients.
- */
-async function submitGrant(
-  { transaction, change }: SignedGrant,
-  options: SubmitOptions,
-  key = SecretKey.generate(),
-): Promise<void> {
-  const timeoutError = () =>
-    new CommandError({
-      code: 'grant-not-decided',
-      sentence: `no receipt came within ${options.timeout} ms`,
-      remedy: 'The change may still be ordered. Check `synod grant list` and `synod why`.',
-    });
 
   const network = findNetwork(options);
-  if (change.end !== NO_END) throwIfExpired(change, await fetchChainTime(network), 'nothing was submitted');
-
-  let isPending = false;
-  const { height, time, epoch } = await withClient({ network, key }, async (client) => {
-    isPending = true;
-    const { height, time } = await withTimeout(options.timeout, client.submit(transaction), timeoutError);
-    isPending = false;
-
-    // Print before the client closes, because a signal ends the command at once from then on.
-    throwIfExpired(change, time, `it was decided at height ${height}, and the client cannot write`);
-    await writeLine(`decided at height ${height}: ${describeGrant(change)}`);
-    return { height, time, epoch: client.epochs.last };
-  }).catch((error: unknown) => {
-    if (isPending && !statesResult(error))
-      printNotice(`sent, and may still be ordered (see \`synod grant list\`): ${describeGrant(change)}`);
-    throw error;
-  });
-
-  if (change.share > 0) return;
-
-  const lists = await fetchGrantsFrom(height, epoch, network);
-  for (const line of describeRemainingRights(change.client, epoch, lists, time)) await writeLine(`warning: ${line}`);
-}
-
-const codeOf = (error: unknown): string =>
-  error instanceof ClientError || error instanceof CommandError ? error.code : '';
-
-/** True if the error itself says whether the transaction can still be ordered. */
-const statesResult = (error: unknown): boolean =>
-  ['grant-refused', 'not-granted', 'bundle-invalid', 'expired', 'grant-not-decided'].includes(codeOf(error));
-
-/** Returns the grants at this height or later. Undefined if no node shows them soon, or if there is only one list. */
-async function fetchGrantsFrom(
-  height: number,
-  { issuers = [] }: EpochDocument,
-  { endpoints }: Network,
-): Promise<GrantLists | undefined> {
-  if (issuers.length < 2) return undefined;
-
-  // The receipt may have come from a faster member than the one that shows its grants.
-  for (const deadline = performance.now() + FIRST_ANSWER_MS; performance.now() < deadline; await sleep(POLL_MS)) {
-    const lists = await fetchGrants(endpoints, FIRST_ANSWER_MS);
-    if (lists === undefined || lists.height >= height) return lists;
-  }
-  return undefined;
-}
-
-/** Returns the earliest time that the HTTP APIs give, or 0 if none answers. An issuer's key may not read blocks. */
-async function fetchChainTime({ endpoints }: Network): Promise<number> {
-  const apis = endpoints.flatMap(({ api }) => api ?? []);
-  const answers = await Promise.all(apis.map((api) => api.fetchJsonOrProblem('/v1/grants', FIRST_ANSWER_MS)));
-  const times = answers.flatMap((each) => schemas.grants.safeParse('json' in each && each.json).data?.time ?? []);
-  return times.length === 0 ? 0 : Math.min(...times);
-}
-
-/**
- * Throws if the grant has already expired by the chain's time. After fast clocks, that time stays ahead until
- * the real time has caught up.
- */
-function throwIfExpired({ share, end }: Omit<Grant, 'issuer'>, time: number, outcome: string): void {
-  if (share === 0 || end > time) return;
-  const reached = new Date(time).toISOString();
-  throw new CommandError({
-    code: 'grant-ended',
-    sentence: `the grant ends before the chain's time, ${reached}${time > Date.now() ? ', which is ahead of this clock' : ''}: ${outcome}`,
-    remedy: `Sign a grant with an --until after ${reached}, or without one.`,
-  });
+  const key = SecretKey.generate();
+  await submitGrants(grants, { ...options, network, head: await fetchChainHead(network, key), key });
 }
 
 async function listGrants(options: SubmitOptions & { readonly json?: true }): Promise<void> {

@@ -5,8 +5,8 @@
 // of the grants, which are only their issuers' claims. A party that keeps its issuer key can grant itself a new key at
 // once, so the plan prints the change that removes its issuer, and each issuer that no party file names.
 
-import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
-import { NO_END } from '../../protocol/chain/grant.ts';
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { type Grant, NO_END } from '../../protocol/chain/grant.ts';
 import type { EpochDocument, Successor } from '../../protocol/verify/verify.ts';
 import { commandLine } from '../shared/output.ts';
 import type { GrantLists } from '../shared/replica-http.ts';
@@ -122,14 +122,13 @@ function describeRetainedIssuers(
 }
 
 /**
- * Returns a sentence for each reason why a client can still write after one issuer's revocation at `time`.
- * `lists` has the grants after the revocation, and is undefined if no node gave them.
+ * Returns a sentence for each reason why a client can still write after one issuer's revocation.
+ * `shown` has the lists of each node that has answered.
  */
 export function describeRemainingRights(
-  client: Bytes,
+  { issuer: revoker, client }: Pick<Grant, 'issuer' | 'client'>,
   { members, issuers = [] }: EpochDocument,
-  lists: GrantLists | undefined,
-  time: number,
+  shown: readonly GrantLists[],
 ): string[] {
   // For a member's key, only the epoch decides (GRANT-6, GRANT-11).
   const member = members.find(({ publicKey }) => equalBytes(publicKey, client));
@@ -140,7 +139,7 @@ export function describeRemainingRights(
         `the operators can stop that with \`${commandLine`synod change member suspend ${member.name} --out suspend.json`}\``,
     ];
 
-  if (lists === undefined)
+  if (shown.length === 0)
     return issuers.length < 2
       ? []
       : [
@@ -148,12 +147,14 @@ export function describeRemainingRights(
             "run `synod grant list` in a running node's folder",
         ];
 
-  const key = toHex(client);
-  const isActive = (grant: ListedGrant) => grant.client === key && (grant.end ?? NO_END) > time;
-  return lists.issuers
-    .filter(({ grants }) => grants.some(isActive))
+  const granting = shown.flatMap(({ issuers, time = Date.now() }) => {
+    const isActive = (grant: ListedGrant) => grant.client === toHex(client) && (grant.end ?? NO_END) > time;
+    return issuers.filter(({ grants }) => grants.some(isActive)).map(({ issuer }) => issuer);
+  });
+  return [...new Set(granting)]
+    .filter((issuer) => issuer !== toHex(revoker))
     .map(
-      ({ issuer }) =>
+      (issuer) =>
         `this key can still write, because the issuer ${issuer} has granted it; ask that issuer to revoke the key, ` +
         `or have the operators remove the issuer with \`${issuerRemovalCommand(issuer, issuers.length)}\``,
     );

@@ -35,6 +35,10 @@ export class LocalNode {
     this.#url = url;
   }
 
+  get config(): NodeConfig {
+    return this.#config;
+  }
+
   /** Returns the SHA-256 fingerprint of the config's certificate, or null if that file is unusable. */
   readFingerprint(): string | null {
     return readOwnCertificate(this.#config)?.fingerprint256 ?? null;

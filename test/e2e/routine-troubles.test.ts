@@ -140,7 +140,7 @@ t.test('[WHY-34] ends warn two weeks before, and a stopped backup after two days
   t.match((await net.synod('doctor', 'net/node-0')).stdout, /^token-due +warn.*^grant-due +warn.*^backup +warn/ms);
 
   step(t, 'each remedy ends its warning');
-  await grant(ledger.clientKey);
+  await grant(ledger.clientKey, '--drop-end');
   await net.ok('node', 'token', 'revoke', 'ledger', 'net/node-0');
   await net.ok('backup', 'net/node-0', '--out', 'saved-again');
   await awaitWhy('node-0', /^(idle|healthy)(?!.*(-due|backup-old))/s);

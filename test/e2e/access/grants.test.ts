@@ -49,7 +49,7 @@ t.test('GRANT-1 GRANT-6: grant, revoke offline, end a quarantine, and open the c
   );
   await says('grant submit r.json', /decided at height 3: revoke/);
   await stage.allEqual();
-  await says('grant submit r.json', /grant-refused/);
+  await says('grant submit r.json', /already decided at height 3/);
   await says('submit x', /not-granted/);
 
   // [CON-7] One replica does not answer for another.
@@ -87,10 +87,7 @@ t.test('GRANT-1 GRANT-6: grant, revoke offline, end a quarantine, and open the c
   writeFileSync(join(cwd, 'first.json'), JSON.stringify({ grant: first }));
   await says('grant submit first.json', /decided at height \d+: grant \w+ \(shop\)/);
   await stage.allEqual();
-  await says(
-    'grant submit two.json',
-    /decided at height \d+: grant \w+ \(audit\).*earlier run.*\(shop\).*grant-refused/s,
-  );
+  await says('grant submit two.json', /^decided at height \d+: grant \w+ \(audit\).*\nalready decided.*\(shop\).*\n$/);
   await says(`grant revoke ${shop} ${audit} --key issuer.key`, new RegExp(`decided.*${shop}\ndecided.*${audit}`));
 
   await decide('change param issuers none', 2);

@@ -92,11 +92,19 @@ async function startFlood(t: Test, { dir }: EpochNet) {
 t.test("[GRANT-4] no issuer revokes another's user, and a revocation says what remains", { timeout: 0 }, async (t) => {
   const { net, clientKey, ours, theirs, say, ledgerGets, decide } = await openConsortium(t, 'pbft');
   const revoke = (issuer: string) => `grant revoke ${clientKey} --key ${issuer}.key --timeout 200s`;
+  const attempt = (line: string, network = 'net/node-0') => net.synod(...line.split(' '), '--network', network);
   const grant = (issuer: string) => `grant add ${clientKey} --key ${issuer}.key --timeout 200s`;
 
   step(t, "the other party's revocation does not stop our ledger");
-  t.match(await say(revoke('theirs'), 'net/node-3'), `can still write, because the issuer ${ours} has granted it`);
-  t.match(await say(revoke('theirs'), 'net/genesis.json'), /can still write if another issuer.*synod grant list/);
+  t.match(await attempt(revoke('theirs'), 'net/node-3'), {
+    code: 1,
+    stdout: `can still write, because the issuer ${ours} has granted it`,
+    stderr: '[grant-unknown]',
+  });
+  t.match(await attempt(revoke('theirs'), 'net/genesis.json'), {
+    code: 3,
+    stdout: /can still write if another issuer.*synod grant list/,
+  });
   await ledgerGets(200);
 
   step(t, 'our own revocation stops it, and warns of nothing');
@@ -104,10 +112,13 @@ t.test("[GRANT-4] no issuer revokes another's user, and a revocation says what r
   await ledgerGets(403);
 
   step(t, "a member's key needs no grant");
-  t.match(await say('grant revoke net/node-3/replica.key --key ours.key'), /replica key of node-3.*suspend node-3/);
+  t.match(await attempt('grant revoke net/node-3/replica.key --key ours.key'), {
+    code: 1,
+    stdout: /replica key of node-3.*suspend node-3/,
+  });
 
   step(t, 'the other party keeps our revoked key alive, until the printed change removes its issuer');
-  await say(grant('theirs'));
+  for (const issuer of ['ours', 'theirs']) await say(grant(issuer));
   await say(`${revoke('ours')} --out revoke.json`, 'net/genesis.json');
   const [, remedy = ''] = /`synod (change .*)`/.exec(await say('grant submit revoke.json')) ?? [];
   await ledgerGets(200);
@@ -142,10 +153,11 @@ for (const [protocol, verb] of [
     };
 
     step(t, 'the plan lists the issuers, each with the change that removes it');
-    const { stdout: plan } = await net.synod('change', 'member', verb, 'node-3', '--plan', '--network', 'net/node-0');
+    const draft = `change member ${verb} node-3${verb === 'remove' ? ' --keep-issuer' : ''}`;
+    const { stdout: plan } = await net.synod(...`${draft} --plan --network net/node-0`.split(' '));
     t.match(plan, `the issuer ${ours} (grants: node-0-ledger)`);
     const [, removal = ''] = new RegExp(`the issuer ${theirs} \\(no grants\\)\n +synod (.*)`).exec(plan) ?? [];
-    await say(`change member ${verb} node-3 --out member.json`);
+    await say(`${draft} --out member.json`);
     await decide('member.json');
 
     step(t, 'the party can still grant, and floods the members with grants');
