@@ -30,13 +30,14 @@ import type { CommandUnknownOpts } from 'commander';
 import { Command, Option } from 'commander';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
 import { Authority } from '../../keys/authority.ts';
 import { isByzantine, quorumsOf } from '../../protocol/base/modes.ts';
 import { asHeight } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { isValidAddress } from '../../protocol/epoch/address.ts';
-import { patchStartHeight, recoveryIn } from '../../protocol/epoch/control.ts';
+import { controlFlaw, patchStartHeight, recoveryIn } from '../../protocol/epoch/control.ts';
 import { epochMismatch } from '../../protocol/epoch/successor.ts';
 import type { Change, Control, EpochChain, EpochDocument } from '../../protocol/verify/verify.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
@@ -229,8 +230,9 @@ Examples:
     epochCommand('show')
       .summary('show the effects of a change, and who has signed it')
       .description(
-        'Show the effects of a change, and which operators have signed it. The exit code is 3 if the replicas would ' +
-          'refuse the file as it is, for example because signatures are missing.',
+        'On success, the change has all signatures that it needs, and is valid in the newest epoch that this host ' +
+          'knows. The command shows the effects, and which operators have signed. The exit code is 3 if the replicas ' +
+          'would refuse the file as it is.',
       )
       .argument(
         '<file>',
@@ -246,7 +248,7 @@ Examples:
   control
     .command('combine')
     .summary('merge the signatures of several copies of one change')
-    .description('Merge the signatures from separately signed copies of the same change into one file.')
+    .description('On success, the new file has the signatures of all these copies of one change, and none is damaged.')
     .argument('<files...>', 'the signed copies')
     .requiredOption('--out <file>', 'write the change with all signatures to this new file')
     .addOption(overwriteOption(CHANGE_FILE))
@@ -281,9 +283,10 @@ const defineSign = () =>
   epochCommand('sign')
     .summary('sign a change with your operator key')
     .description(
-      'Print the effects of a change, and add your signature as an operator. The command does not ask for ' +
-        'confirmation, so review the file with `synod change show` first. To sign offline, give the genesis file ' +
-        'as --network, and add --epochs if the network has been reconfigured before.',
+      'On success, the file has your signature as an operator, and the change is valid once all others have signed. ' +
+        'The command prints the effects, but does not ask for confirmation, so review the file with `synod change ' +
+        'show` first. To sign offline, give the genesis file as --network, and add --epochs if the network has been ' +
+        'reconfigured before.',
     )
     .argument('<file>', 'the file with the change; the signature is added to this file, unless you give --out')
     .requiredOption('--key <file>', "your operator key file, which is not the replica's key")
@@ -329,6 +332,7 @@ async function signChange(file: string, options: OptionsOf<typeof defineSign>): 
   const signature = await new Authority(key).signControl(epoch.chainId, control.digest);
   const signatures = [...others, { operatorKey: publicKey, signature }];
   const signed = toWireOrder({ ...control, signatures });
+  requireIntactSignatures(file, signed);
 
   await (output === undefined ? updateControlFile(file, signed) : writeControlFile(output, signed));
   await writeLine(
@@ -404,6 +408,17 @@ export function changeRefusedError(
   });
 }
 
+/** Throws if a signature in the file is not valid. The replicas refuse a change with even one of those. */
+function requireIntactSignatures(file: string, control: Control): void {
+  const flaw = controlFlaw(native, control.body.chainId, control);
+  if (flaw === null) return;
+  throw new CommandError({
+    refused: flaw.refused,
+    sentence: `${file} has a signature or a new key that is not valid`,
+    remedy: 'Nothing was written. `synod change show` names the entry. Take another copy, or have that key sign again.',
+  });
+}
+
 async function combineChangeFiles(
   files: readonly string[],
   { out, overwrite }: { readonly out: string; readonly overwrite?: true },
@@ -412,6 +427,8 @@ async function combineChangeFiles(
   const combined = combineControls(controls);
   if ('differs' in combined)
     throw usageError(`${files[combined.differs]} is not the same change as ${files[0]}`, 'Combine copies of one file.');
+  // A damaged signature in a later copy would replace the sound one.
+  for (const [index, control] of controls.entries()) requireIntactSignatures(files[index]!, control);
   await writeControlFile(planOutput('--out', out, { kind: fileKindOf(combined), overwrite }), combined);
   await writeLine(`${combined.signatures.length} signatures and ${combined.joins.length} joins in ${out}`);
 }
@@ -420,9 +437,10 @@ const defineSubmit = () =>
   networkCommand('submit')
     .summary('submit a signed change, and wait until it takes effect')
     .description(
-      'Send a fully signed change to every member that this host can reach, and wait until it takes effect. This ' +
-        'needs no key, so anybody can do it. The command first asks the members of the next epoch, and sends nothing ' +
-        'if it knows that fewer than a quorum of them would vote. A member that it cannot ask gives only a warning.',
+      'On success, the change has taken effect, and no later change has undone it. The command sends it to every ' +
+        'member that this host can reach. This needs no key, so anybody can do it. The command first asks the members ' +
+        'of the next epoch, and sends nothing if it knows that fewer than a quorum of them would vote. A member that ' +
+        'it cannot ask gives only a warning.',
     )
     .argument('<file>', 'the file with the signed change')
     .addOption(timeoutOption('how long to wait for the change to take effect', '30s'))

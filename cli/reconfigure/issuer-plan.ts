@@ -1,4 +1,5 @@
-// Tells which firm each issuer of a change belongs to, and stops a change that removes another firm's issuer.
+// Tells which firm each issuer of a change belongs to, and stops a change that removes another firm's issuer, or
+// leaves that of a removed firm behind.
 //
 // The chain holds only the issuers' keys, and keys look alike. A wrong key in a removal stops all users of a firm that
 // stays, and leaves those of the leaving firm. So the plan matches the keys against the signed party files that this
@@ -8,10 +9,11 @@
 // each operator who keeps the file of north, unless the command has `--issuer-of north`.
 
 import { Option } from 'commander';
-import { toHex } from '../../crypto/bytes.ts';
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { EpochDocument, Successor } from '../../protocol/verify/verify.ts';
 import { CommandError } from '../shared/errors.ts';
 import { collectValues } from '../shared/options.ts';
+import { commandLine } from '../shared/output.ts';
 import type { PartyFile } from '../shared/party-files.ts';
 import { matchIssuers } from '../shared/party-record.ts';
 
@@ -54,6 +56,68 @@ export function planIssuers(
   });
 }
 
+/**
+ * [FND-11] Returns the issuers of this member of the last epoch. `own` are those of this member alone. `possible` are
+ * unmatched ones that may be its own: an outdated file of the member names them, or no file names its issuer.
+ */
+export function findIssuersOfMember(
+  documents: readonly EpochDocument[],
+  partyFiles: readonly PartyFile[],
+  name: string,
+) {
+  const member = documents.at(-1)?.members.find((each) => each.name === name);
+  const memberKeys = [member?.publicKey, member?.operatorKey].flatMap((key) => (key ? toHex(key) : []));
+  const matches = matchIssuers(documents, partyFiles);
+  const named = matches.filter(({ issuer, parties }) => parties.includes(name) || memberKeys.includes(issuer));
+
+  const own = named.filter(({ parties }) => parties.every((party) => party === name));
+  const possible = matches
+    .filter((match) => match.parties.length === 0 && !named.includes(match))
+    .filter(({ formerParties }) => named.length === 0 || formerParties.includes(name));
+  return { own: own.map(({ issuer }) => issuer), possible };
+}
+
+/** [FND-11] Throws if the removal of this member alone would leave an issuer that is, or may be, its firm's. */
+export function requireNoIssuerLeftBehind(
+  documents: readonly EpochDocument[],
+  partyFiles: readonly PartyFile[],
+  name: string,
+): void {
+  const { own, possible } = findIssuersOfMember(documents, partyFiles, name);
+  // A chain's only issuer is the common one, unless a party file says otherwise.
+  const isOnlyIssuer = documents.at(-1)?.issuers?.length === 1;
+  const suspects = possible.filter(({ formerParties }) => !isOnlyIssuer || formerParties.includes(name));
+  if (own.length + suspects.length === 0) return;
+
+  const issuerFlags = suspects.length === 0 ? [] : ['--issuer', 'KEY'];
+  throw new CommandError({
+    code: 'issuer-left-behind',
+    sentence:
+      own.length > 0
+        ? `${name} would keep its issuer ${own.join(', ')}, with which it can admit itself again`
+        : `${name} may hold the issuer ${suspects.map(({ issuer }) => issuer).join(' or ')}, with which it could admit itself again`,
+    remedy: [
+      `Nothing was written. To remove the firm with its issuer, run \`${commandLine`synod change party remove ${name} ${issuerFlags} --out remove.json`}\`.`,
+      'If every issuer is to stay, add --keep-issuer.',
+    ],
+  });
+}
+
+/** [FND-11] Throws if this member's operator key is an issuer. A key is often replaced because it was stolen. */
+export function requireOperatorIsNoIssuer({ members, issuers = [] }: EpochDocument, name: string): void {
+  const key = members.find((member) => member.name === name)?.operatorKey;
+  if (key === undefined || !issuers.some((issuer) => equalBytes(issuer, key))) return;
+
+  throw new CommandError({
+    code: 'issuer-left-behind',
+    sentence: `the old operator key of ${name}, ${toHex(key)}, would stay an issuer, and could admit anybody`,
+    remedy: [
+      'Nothing was written. First replace that issuer with `synod change param issuers --add NEW-KEY --remove OLD-KEY`.',
+      'If the key is to stay an issuer for now, add --keep-issuer.',
+    ],
+  });
+}
+
 /** Returns the issuers that the change takes from members that stay. None if it opens the chain to everybody. */
 function issuersTakenFromMembers(issuers: readonly PlannedIssuer[]): PlannedIssuer[] {
   if (issuers.every(({ effect }) => effect === 'leaves')) return [];
@@ -66,7 +130,13 @@ const describeTakenIssuer = ({ issuer, nextParties }: PlannedIssuer): string =>
 
 export function issuerWarnings(issuers: readonly PlannedIssuer[]): string[] {
   const returning = issuers.filter(({ isReturning }) => isReturning);
+  const leftBehind = issuers.filter(
+    ({ effect, parties, nextParties }) => effect === 'stays' && parties.length > 0 && nextParties.length === 0,
+  );
   return [
+    ...leftBehind.map(
+      ({ issuer, parties }) => `the issuer ${issuer} of ${parties.join(' and ')} stays, and can still admit anybody`,
+    ),
     ...issuersTakenFromMembers(issuers).map(describeTakenIssuer),
     ...returning.map(({ issuer }) => `an earlier change removed the issuer ${issuer}; check that it was not stolen`),
   ];

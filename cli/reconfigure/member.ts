@@ -56,7 +56,13 @@ import {
   surveyCurrentEpoch,
 } from './control.ts';
 import { describeLoneLimit } from './epoch-plan.ts';
-import { issuerOfFlags, issuerOfOption, requireConfirmedIssuerRemovals } from './issuer-plan.ts';
+import {
+  issuerOfFlags,
+  issuerOfOption,
+  requireConfirmedIssuerRemovals,
+  requireNoIssuerLeftBehind,
+  requireOperatorIsNoIssuer,
+} from './issuer-plan.ts';
 
 /**
  * The default validity of a change, in blocks:
@@ -85,6 +91,10 @@ export function addDraftCommand(parent: CommandUnknownOpts, name: string) {
     )
     .option('--json', 'print JSON');
 }
+
+/** Returns the description of a command that writes a change. */
+export const draftPromise = (effect: string, details = ''): string =>
+  `On success, the file has a change that, once it is signed and submitted, ${effect}. ${details}`.trimEnd();
 
 export type DraftOptions = OptionsOf<typeof addDraftCommand> & { readonly issuerOf?: readonly string[] };
 
@@ -118,10 +128,12 @@ Examples:
   addDraftCommand(member, 'add')
     .summary('draft a change that adds a member')
     .description(
-      'Draft a change that adds a voting member. Then start the new node with `synod start --observe`, and let ' +
-        'the operators sign the file with `synod change sign`. When the new node has caught up, sign the file with ' +
-        'its key too, using `synod change member promote`. The member is added only when you finally run `synod change ' +
-        'submit`.',
+      draftPromise(
+        'adds a voting member',
+        'Then start the new node with `synod start --observe`, and let the operators sign the file with `synod change ' +
+          'sign`. When the new node has caught up, sign the file with its key too, using `synod change member ' +
+          'promote`. The member is added only when you finally run `synod change submit`.',
+      ),
     )
     .argument('<name>', 'the name of the new member: 1 to 32 of a-z, 0-9 and -')
     .requiredOption('--key <key>', `the new member's replica key, as ${keyArgument}`)
@@ -145,24 +157,47 @@ Examples:
       ]),
     );
 
-  for (const [verb, effect] of [
-    ['remove', 'removes a member'],
-    ['suspend', "stops a member's application from submitting"],
-    ['resume', "lets a member's application submit again"],
+  addDraftCommand(member, 'remove')
+    .summary('draft a change that removes a member')
+    .description(
+      draftPromise(
+        'removes a member with its replica key and its operator key, and leaves its firm no issuer unless you give --keep-issuer',
+        'If the firm has an issuer, or may have one, the command refuses: use `synod change party remove`.',
+      ),
+    )
+    .argument('<name>', 'the name of the member')
+    .option('--keep-issuer', "keep the firm's issuer, with which the firm can still admit its users and itself")
+    .action((name, options) =>
+      draftChange(options, [{ change: 'remove-member', name: parseName(name) }], {
+        checkValidChange: ({ documents, partyFiles }) => {
+          if (!options.keepIssuer) requireNoIssuerLeftBehind(documents, partyFiles, name);
+        },
+      }),
+    );
+
+  for (const [verb, effect, details] of [
+    [
+      'suspend',
+      "stops a member's application from submitting",
+      "The member keeps its vote, and its firm's issuer and grants stay.",
+    ],
+    ['resume', "lets a member's application submit again", ''],
   ] as const)
     addDraftCommand(member, verb)
       .summary(`draft a change that ${effect}`)
-      .description(`Draft a change that ${effect}.`)
+      .description(draftPromise(effect, details))
       .argument('<name>', 'the name of the member')
       .action((name, options) => draftChange(options, [{ change: `${verb}-member`, name: parseName(name) }]));
 
   addDraftCommand(member, 'rotate')
     .summary("draft a change that replaces a member's replica key")
     .description(
-      "Draft a change that replaces the key with which a member's replica votes. First create the key with `synod " +
-        "keys generate --sign-state`, name it as `nextKey` in the node's config, and restart the node. Then run " +
-        '`synod change sign` with the operator key, `synod change member promote` with the new key, and `synod change ' +
-        'submit`. The node switches keys by itself.',
+      draftPromise(
+        "replaces the key with which a member's replica votes",
+        "First create the key with `synod keys generate --sign-state`, name it as `nextKey` in the node's config, and " +
+          'restart the node. Then run `synod change sign` with the operator key, `synod change member promote` with ' +
+          'the new key, and `synod change submit`. The node switches keys by itself.',
+      ),
     )
     .argument('<name>', 'the name of the member')
     .requiredOption('--key <key>', `the new replica key, as ${keyArgument}`)
@@ -175,9 +210,11 @@ Examples:
   addDraftCommand(member, 'revoke')
     .summary("draft a change that revokes a member's stolen replica key")
     .description(
-      "Draft a change that replaces a member's replica key by one that nobody holds. The signature of the member's " +
-        'own operator is enough, unless `synod why` warns of the limit on single-operator changes. The member then counts as ' +
-        'failed, until `synod change member rotate` gives it a new key.',
+      draftPromise(
+        "replaces a member's replica key by one that nobody holds",
+        "The signature of the member's own operator is enough, unless `synod why` warns of the limit on single-operator " +
+          'changes. The member then counts as failed, until `synod change member rotate` gives it a new key.',
+      ),
     )
     .argument('<name>', 'the name of the member')
     .action((name, options) => {
@@ -191,20 +228,30 @@ Examples:
 
   addDraftCommand(member, 'operator')
     .summary("draft a change that replaces a member's operator key")
-    .description("Draft a change that replaces the key with which a member's operator signs reconfigurations.")
+    .description(
+      draftPromise(
+        "replaces the key with which a member's operator signs reconfigurations",
+        'If the old key is also an issuer, the command refuses.',
+      ),
+    )
     .argument('<name>', 'the name of the member')
     .requiredOption(
       '--key <key>',
       `the new operator key, as ${keyArgument}; "none" leaves the member without an operator key`,
     )
+    .option('--keep-issuer', 'if the old operator key is also an issuer, let it stay one')
     .action((name, options) => {
       const operatorKey = options.key === 'none' ? null : resolvePublicKey(options.key);
-      return draftChange(options, [{ change: 'replace-operator-key', name: parseName(name), operatorKey }]);
+      return draftChange(options, [{ change: 'replace-operator-key', name: parseName(name), operatorKey }], {
+        checkValidChange: ({ epoch }) => {
+          if (!options.keepIssuer) requireOperatorIsNoIssuer(epoch, name);
+        },
+      });
     });
 
   addDraftCommand(member, 'address')
     .summary("draft a change of a member's address")
-    .description('Draft a change of the address at which the other members and clients reach a member.')
+    .description(draftPromise('sets the address at which the other members and clients reach a member'))
     .argument('<name>', 'the name of the member')
     .argument(
       '<url>',
@@ -241,10 +288,12 @@ Examples:
   addDraftCommand(param, 'rules')
     .summary('draft a change that activates a newer protocol version')
     .description(
-      'Draft a change that activates a newer version of the rules, once every member runs a release that supports ' +
-        'it. The rules define which blocks are valid, like a hard fork; they are independent of the choice between ' +
-        "pbft, raft and Paxos. The command collects a signed statement of support from each member's HTTP API. The " +
-        'activation cannot be undone.',
+      draftPromise(
+        'activates a newer version of the rules',
+        'Every member must run a release that supports it. The rules define which blocks are valid, like a hard fork; ' +
+          'they are independent of the choice between pbft, raft and Paxos. The command collects a signed statement of ' +
+          "support from each member's HTTP API. The activation cannot be undone.",
+      ),
     )
     .argument(
       '<number>',
@@ -269,8 +318,7 @@ Examples:
   addDraftCommand(param, 'set')
     .summary('draft a change of consensus parameters')
     .description(
-      'Draft a change of consensus parameters, such as the maximum size of a block or the timeout for replacing a ' +
-        'leader.',
+      draftPromise('sets these consensus parameters, such as the maximum size of a block, and keeps all others'),
     )
     .argument(
       '<name=value...>',
@@ -281,8 +329,11 @@ Examples:
   addDraftCommand(param, 'issuers')
     .summary('draft a change of who manages the allowlist of clients')
     .description(
-      'Draft a change of the list of issuers: the keys that may put clients on the allowlist with `synod grant`. ' +
-        'A network with issuers is permissioned. Give the whole new list, or else --add or --remove.',
+      draftPromise(
+        'sets the issuers, and ends all grants of those that leave',
+        'Issuers are the keys that may put clients on the allowlist with `synod grant`. A network with issuers is ' +
+          'permissioned. Give the whole new list, or else --add or --remove.',
+      ),
     )
     .argument(
       '[keys...]',
@@ -306,7 +357,7 @@ Examples:
 
   addDraftCommand(param, 'policy')
     .summary('draft a change of how many operators must sign')
-    .description('Draft a change of the number of operators who must sign each later reconfiguration.')
+    .description(draftPromise('sets how many operators must sign each later reconfiguration'))
     .argument(
       '<number>',
       'the number of signatures, or "quorum" for the size of a quorum (such as 3 of 4), which follows later ' +
@@ -320,8 +371,10 @@ Examples:
   addDraftCommand(param, 'protocol')
     .summary('draft a switch to another consensus protocol')
     .description(
-      'Draft a change that switches the running network to another consensus protocol. Only pbft tolerates ' +
-        'members that lie; the other protocols tolerate only crashes.',
+      draftPromise(
+        'switches the running network to another consensus protocol',
+        'Only pbft tolerates members that lie; the other protocols tolerate only crashes.',
+      ),
     )
     .addArgument(
       new Argument('<protocol>', 'the new protocol; docs/protocols/choose-a-protocol.md compares them').choices(
@@ -375,6 +428,8 @@ interface DraftExtras {
   readonly throwawayKey?: SecretKey;
   /** Returns the changes that depend on the current epoch. They follow the given ones. */
   readonly furtherChanges?: (survey: EpochSurvey) => readonly Change[];
+  /** Throws if the change would not do what its command says. Runs only if the replicas would take the change. */
+  readonly checkValidChange?: (survey: EpochSurvey) => void;
   /** Party files that this machine may not keep yet. */
   readonly partyFiles?: readonly PartyFile[];
   /** Options that the operators should give to `synod change sign`. */
@@ -385,7 +440,7 @@ interface DraftExtras {
 export async function draftChange(
   options: DraftOptions,
   givenChanges: readonly Change[],
-  { throwawayKey, furtherChanges, partyFiles, signFlags = [] }: DraftExtras = {},
+  { throwawayKey, furtherChanges, checkValidChange, partyFiles, signFlags = [] }: DraftExtras = {},
 ): Promise<void> {
   const { out, plan, overwrite } = options;
   if ((out === undefined) === (plan === undefined)) throw usageError('--out FILE or --plan is required');
@@ -409,6 +464,7 @@ export async function draftChange(
   const draft = throwawayKey ? withJoinSignature(unsigned, throwawayKey, unsigned.body.validUntil) : unsigned;
   const planned = planSurveyedChange(draft, survey, options);
   requireConfirmedIssuerRemovals(planned.issuers, options.issuerOf);
+  if (planned.after !== null) checkValidChange?.(survey);
   if (plan === true) return showPlan(planned, options);
 
   const { after, refusals, signatures, soleSigner, kept } = planned;
@@ -439,10 +495,9 @@ const definePromote = () =>
   new Command('promote')
     .summary("add a new replica key's signature to a drafted change")
     .description(
-      'Add the signature of a new replica key to a drafted change, to confirm that its node exists and has nearly ' +
-        'caught up. Unlike in etcd, this command only signs the file, and changes nothing in the network. A change ' +
-        'from `change party`, `change member add`, `change member rotate` or `recover draft` needs this signature as well as those of the ' +
-        'operators.',
+      "On success, the change has the new replica key's signature, which confirms that its node exists and has nearly " +
+        'caught up. Unlike in etcd, this command changes nothing in the network. A change from `change party`, `change ' +
+        'member add`, `change member rotate` or `recover draft` needs this signature as well as those of the operators.',
     )
     .argument('<file>', 'the file with the change; the signature is added to this file')
     .requiredOption('--key <file>', 'the file of the new replica key')

@@ -18,10 +18,10 @@ import { fromCheckedHex } from '../shared/input-files.ts';
 import { resolvePublicKey } from '../shared/key-files.ts';
 import { commandLine, printNotice, writeLine } from '../shared/output.ts';
 import { readPartyFile } from '../shared/party-files.ts';
-import { matchIssuers, membershipOf } from '../shared/party-record.ts';
+import { membershipOf } from '../shared/party-record.ts';
 import { type EpochSurvey, keepPartyFilesOrWarn } from './control.ts';
-import { issuerOfOption } from './issuer-plan.ts';
-import { addDraftCommand, type DraftOptions, draftChange, editIssuers } from './member.ts';
+import { findIssuersOfMember, issuerOfOption } from './issuer-plan.ts';
+import { addDraftCommand, type DraftOptions, draftChange, draftPromise, editIssuers } from './member.ts';
 
 const LEAVER = 'the name of the member that leaves, or its signed party file';
 const NEWCOMER = 'the party file of the new firm, as `synod genesis sign` has left it';
@@ -55,15 +55,17 @@ Examples:
 
   addDraftCommand(party, 'add')
     .summary('draft a change that adds a firm')
-    .description('Draft a change that adds the member, the operator key and the issuer that a party file names.')
+    .description(draftPromise('adds the member, the operator key and the issuer that a party file names'))
     .argument('<newcomer>', NEWCOMER)
     .action((newcomer, options) => draftPartyChange({ newcomer }, options));
 
   addDraftCommand(party, 'remove')
     .summary('draft a change that removes a firm')
     .description(
-      "Draft a change that removes a member, its operator key and its issuer, which ends the grants of the firm's " +
-        'users. An issuer that the firm shares with another member stays.',
+      draftPromise(
+        "removes a member, its operator key and its issuer, which ends the grants of the firm's users",
+        'An issuer that the firm shares with another member stays.',
+      ),
     )
     .argument('<leaver>', LEAVER)
     .addOption(leaverIssuerOption())
@@ -73,8 +75,10 @@ Examples:
   addDraftCommand(party, 'replace')
     .summary('draft a change that replaces one firm by another')
     .description(
-      'Draft one change that does both `change party remove` and `change party add`. The number of members stays ' +
-        'the same, so this also works in the smallest network.',
+      draftPromise(
+        'does both `change party remove` and `change party add`',
+        'The number of members stays the same, so this also works in the smallest network.',
+      ),
     )
     .argument('<leaver>', LEAVER)
     .argument('<newcomer>', NEWCOMER)
@@ -161,13 +165,10 @@ function changeIssuers(
 
 /** [FND-11] Returns the issuers that belong to this member alone, and the given one. Throws rather than guess. */
 function findIssuersOfLeaver({ documents, partyFiles }: EpochSurvey, name: string, given?: string): string[] {
-  const matches = matchIssuers(documents, partyFiles);
-  const named = matches.filter(({ parties }) => parties.includes(name));
-  const own = named.filter(({ parties }) => parties.length === 1).map(({ issuer }) => issuer);
+  const { own, possible } = findIssuersOfMember(documents, partyFiles, name);
   if (given !== undefined) return given === 'none' ? own : [...new Set([...own, toHex(resolvePublicKey(given))])];
 
-  const isEachMatched = matches.every(({ parties }) => parties.length > 0);
-  if (named.length > 0 || isEachMatched) return own;
+  if (possible.length === 0) return own;
   throw usageError(
     `no party file here says which issuer belongs to ${name}`,
     'Give its signed party file in place of its name, or add --issuer KEY or --issuer none. ' +

@@ -14,7 +14,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, ClientError } from '../../client/index.ts';
 import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { missingRecoveryError } from '../../client/net/named-recoveries.ts';
-import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { describeChange } from '../../daemon/inspect/change.ts';
 import { deferred } from '../../daemon/shared/deferred.ts';
@@ -49,7 +49,8 @@ const MAY_TAKE_EFFECT = 'the change was sent, and may still take effect; `synod 
 
 /**
  * Returns the epoch that the change has begun.
- * @throws CommandError control-overtaken, control-unauthorised or control-not-decided; usage if no API takes the change
+ * @throws CommandError control-overtaken, control-undone, control-unauthorised or control-not-decided;
+ *   usage if no API takes the change
  * @throws ClientError if no HTTP API is known, and too few members answer
  */
 export async function submitChange(control: Control, network: Network, timeoutMs: number): Promise<EpochDocument> {
@@ -265,14 +266,17 @@ async function postChange(
 
 /**
  * Returns the epoch that this change began, or undefined if the change is still open.
- * Throws if another change has voided it, or if its operator may no longer sign it alone.
+ * Throws if another change has voided or undone it, or if its operator may no longer sign it alone.
  */
 function findEpochBegunBy(epochs: EpochChain, control: Control): EpochDocument | undefined {
   for (const next of epochs.documents.slice(control.body.epoch + 1)) {
     const proof = decodeEpochProof(native.sha256, epochs.proofs[next.epoch - 1]!); // every later epoch has its proof
     const end = 'refused' in proof ? proof : decodeControl(native.sha256, proof.control);
     assert(!('refused' in end), 'a proof that was checked holds');
-    if (equalBytes(end.digest, control.digest)) return next;
+    if (equalBytes(end.digest, control.digest)) {
+      requireNotUndone(epochs.documents[next.epoch - 1]!, next, epochs.last);
+      return next;
+    }
     if (epochMismatch(next, control, null) === null) continue; // EPO-34
     throw new CommandError({
       code: 'control-overtaken',
@@ -292,6 +296,38 @@ function findEpochBegunBy(epochs: EpochChain, control: Control): EpochDocument |
     });
   return undefined;
 }
+
+/** Throws if a setting that the change has made is gone in the last epoch, or if one that it has ended is back. */
+function requireNotUndone(ended: EpochDocument, began: EpochDocument, last: EpochDocument): void {
+  const before = listSettings(ended);
+  const after = listSettings(began);
+  const now = listSettings(last);
+  const isChanged = (setting: string) => before.includes(setting) !== after.includes(setting);
+  const undone = [...before, ...after].find((each) => isChanged(each) && now.includes(each) !== after.includes(each));
+  if (undone === undefined) return;
+
+  throw new CommandError({
+    code: 'control-undone',
+    sentence: `the change began epoch ${began.epoch}, but a later one has undone it: "${undone}" ${now.includes(undone) ? 'holds again' : 'no longer holds'} in epoch ${last.epoch}`,
+    remedy: 'A file takes effect only once. To repeat the change, draft it again, and have it signed again.',
+  });
+}
+
+const listSettings = ({ members, issuers = [], parameters, policy, protocol, app }: EpochDocument): string[] => [
+  ...members.flatMap(({ name, publicKey, operatorKey, address, isSuspended }) => [
+    `${name} is a member`,
+    `${name} has the replica key ${toHex(publicKey)}`,
+    ...(operatorKey === undefined ? [] : [`${name} has the operator key ${toHex(operatorKey)}`]),
+    ...(address === undefined ? [] : [`${name} has the address ${address}`]),
+    ...(isSuspended ? [`${name} is suspended`] : []),
+  ]),
+  ...issuers.map((issuer) => `${toHex(issuer)} is an issuer`),
+  ...(issuers.length === 0 ? ['the chain is open'] : []),
+  ...Object.entries(parameters).map(([name, value]) => `${name} is ${value}`),
+  `the policy is ${policy.signatures}`,
+  `the protocol is ${protocol}`,
+  ...(app === undefined ? [] : [describeChange({ change: 'set-app', app, from: null })]),
+];
 
 const notDecidedError = (reason: string): CommandError =>
   new CommandError({

@@ -135,6 +135,17 @@ t.test('the commands read and write change files and grant files', async (t) => 
   t.match(signed, { code: 0, stdout: /^signed for node-0/, stderr: /^next.*member promote 'my \$change' --key/m });
   t.notMatch(signed.stderr, 'refused', 'a missing signature is no refusal');
 
+  const sound = JSON.parse(read('my $change'));
+  write(
+    'damaged.json',
+    JSON.stringify({ ...sound, signatures: [{ ...sound.signatures[0], signature: '0'.repeat(128) }] }),
+  );
+  const damaged = { code: 3, stderr: /damaged.json has a signature .*\[control-signature\]/ };
+  t.match(await synod('change', 'combine', 'my $change', 'damaged.json', '--out', 'both.json'), damaged);
+  t.match(await synod('change', 'sign', 'damaged.json', '--key', 'net/operators/node-1.key', ...GENESIS), damaged);
+  await ok('change', 'sign', 'damaged.json', ...operator, ...GENESIS);
+  t.equal(read('damaged.json'), read('my $change'), 'its own operator repairs it');
+
   const grant = ['grant', 'add', 'new.key', '--key', 'issuer.key', ...GENESIS, '--out'];
   t.match(await synod(...grant, 'my $change', '--overwrite'), { code: 2, stderr: /is not a grant file/ });
   await ok(...grant, 'grant.json');

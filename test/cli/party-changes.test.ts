@@ -75,6 +75,34 @@ t.test('[FND-11] a shared issuer stays, and an unmatched one is never guessed', 
   t.same(await draft('party remove e --issuer none'), ['remove-member e']);
 });
 
+t.test('[FND-11] `change member` leaves no issuer with a firm or a key that leaves', async (t) => {
+  const { net, run, draft } = await found(t, { a: 'a', b: 'a', c: 'c', d: null, e: null });
+  await net.assemble(['a', 'b', 'c', 'd', 'e'], '--issuer', 'd-operator.key');
+  const refusal = (name: string) => ({ code: 2, stderr: new RegExp(`issuer-left-behind.*party remove ${name} `, 's') });
+  t.match(await run('change member remove c --out left.json'), refusal('c'));
+  t.notOk(existsSync(net.at('left.json')));
+  t.same(await draft('member remove c --keep-issuer'), ['remove-member c']);
+  t.match(await run('change sign change.json --key a-operator.key'), {
+    code: 0,
+    stderr: /beware: the issuer \w+ of c stays/,
+  });
+  t.same(await draft('member remove b'), ['remove-member b'], 'a shared issuer');
+  t.match(await run('change member remove e --plan'), refusal('e'), 'an unmatched issuer');
+  cpSync(net.at('net/genesis.json'), net.at('bare.json'));
+  t.match(await run('change member remove c --plan', 'bare.json'), refusal('c'), 'without party files');
+
+  // The operator key of d is an issuer.
+  t.match(await run('change member remove d --plan'), refusal('d'));
+  t.same(await draft('party remove d'), ['remove-member d', ['a', 'c']]);
+  const rekey = 'member operator d --key new-operator.key';
+  t.match(await run(`change ${rekey} --plan`), { code: 2, stderr: /would stay an issuer/ });
+  t.same(await draft(`${rekey} --keep-issuer`), ['replace-operator-key d']);
+
+  const common = await found(t, { a: null, b: null, c: null, d: null, e: null });
+  await common.net.assemble(['a', 'b', 'c', 'd', 'e'], '--issuer', 'new-issuer.key');
+  t.same(await common.draft('member remove e'), ['remove-member e'], 'one common issuer');
+});
+
 t.test('a change of the firms neither closes nor opens a chain', async (t) => {
   const open = await found(t, { a: null, b: null, c: null, d: null });
   await open.net.assemble(['a', 'b', 'c', 'd'], '--open');
