@@ -55,6 +55,7 @@ import { fillFolderAtomically, listFolderContent } from '../../storage/files.ts'
 import { createMarkerFile } from '../../storage/segments/catalog.ts';
 import { segmentFolderOf } from '../../storage/segments/folder.ts';
 import { fileNameOf, parseFileNames } from '../../storage/segments/names.ts';
+import { guardConfig } from '../shared/config-guard.ts';
 import { dropRootToNodeUser } from '../shared/drop-root.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
@@ -94,7 +95,6 @@ import {
   chooseBackup,
   describeBlocks,
   describeOutcomes,
-  encodeBackupJson,
   extentOf,
   isAuxiliaryBackup,
   lowestHeightIfHealed,
@@ -336,7 +336,8 @@ async function copyNodeFiles(
   if (existsSync(clientKey)) copyKeyFile(clientKey, join(draft, CLIENT_KEY_FILE));
 
   writeConfigSchema(draft);
-  createFile(join(draft, CONFIG_FILE), encodeBackupConfig(config));
+  const file = join(draft, CONFIG_FILE);
+  await guardConfig(file, buildBackupConfig(config), { epochs: [genesis.initial], before: config }).write(file);
   await copyEvidence(config, data.evidenceDir);
   await copyTokens(config, draft);
 
@@ -500,14 +501,14 @@ export async function requireFreeSpace(config: NodeConfig, folder: string, bytes
 }
 
 /** Returns the original config, with the paths of copied files changed to the copies. */
-function encodeBackupConfig({ file, passphraseFile, nextKey, app, appOptions, appSocket }: NodeConfig): string {
+function buildBackupConfig({ file, passphraseFile, nextKey, app, appOptions, appSocket }: NodeConfig): object {
   const document = parseJsonText(readTextFile(file, fileBytesMax), file) as object; // the config's schema has checked it
   const $schema = `./${SCHEMA_FILE}`;
   const next = { nextKey: nextKey === null ? undefined : NEXT_KEY_FILE };
   const application = { app: driverNameOf(app) ?? app, appOptions, appSocket };
   const own = { genesis: GENESIS_FILE, key: REPLICA_KEY_FILE, ...next, dataDir: DATA_DIRECTORY, ...application };
   const moved = passphraseFile === null ? own : { ...own, passphraseFile };
-  return encodeBackupJson({ ...document, $schema, ...moved });
+  return { ...document, $schema, ...moved };
 }
 
 /** [AUTH-15] Copies the revocations, and the tokens' records. The mark keeps a restored node unready until an import. */

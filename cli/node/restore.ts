@@ -42,6 +42,7 @@ import { createMarkerFile } from '../../storage/segments/catalog.ts';
 import { segmentFolderOf } from '../../storage/segments/folder.ts';
 import { fileNameOf } from '../../storage/segments/names.ts';
 import { isOwnAddress } from '../shared/addresses.ts';
+import { guardConfig } from '../shared/config-guard.ts';
 import { CommandError } from '../shared/errors.ts';
 import { parseJsonText, readBoundedFile, readTextFile, tryReadJsonFile } from '../shared/input-files.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
@@ -50,7 +51,7 @@ import { CONFIG_FILE, createSignState, DATA_DIRECTORY, requireEmptyDirectory } f
 import { loadNodeFiles, type NodeFiles } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { commandLine, printNotice, writeLine } from '../shared/output.ts';
-import { createFile, PRIVATE, updateFile } from '../shared/output-files.ts';
+import { PRIVATE, updateFile } from '../shared/output-files.ts';
 import { requirePassphrase } from '../shared/passphrase.ts';
 import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
@@ -69,7 +70,6 @@ import {
   chooseBackup,
   describeBlocks,
   describeOutcomes,
-  encodeBackupJson,
   findBackupData,
   isAuxiliaryBackup,
   isInsideDirectory,
@@ -257,7 +257,9 @@ async function restoreNode(backup: string, options: Options): Promise<void> {
     await marks.flush();
 
     const key = secret === null ? config.key : join(from, NEW_KEY_FILE);
-    createFile(join(draft, CONFIG_FILE), encodeRestoredConfig(from, { ...config, key, passphraseFile }), PRIVATE);
+    const document = buildRestoredConfig(from, { ...config, key, passphraseFile });
+    const file = join(draft, CONFIG_FILE);
+    await guardConfig(file, document, { epochs: epochs.documents, before: config }).write(file, PRIVATE);
     if (secret !== null) {
       await writeKeyFile(join(draft, NEW_KEY_FILE), secret, passphrase);
       await createSignState(join(draft, `${NEW_KEY_FILE}.sign-state`), secret, genesis);
@@ -491,10 +493,10 @@ function describeLoss(data: string, config: NodeConfig, lost: readonly Gap[]): s
 }
 
 /** Returns the restored config. No path in it points into the backup or to a missing file. */
-function encodeRestoredConfig(
+function buildRestoredConfig(
   from: string,
   { file, genesis, key, nextKey, dataDir, passphraseFile, app, appOptions, appSocket }: NodeConfig,
-): string {
+): object {
   const document: unknown = parseJsonText(readTextFile(file, fileBytesMax), file);
   const relativeToBackup = (path: string | null) => (path === null ? undefined : relative(from, path));
   const own = {
@@ -507,5 +509,5 @@ function encodeRestoredConfig(
   const passphrase = { passphraseFile: isOwn ? relativeToBackup(passphraseFile) : (passphraseFile ?? undefined) };
   const application = { app: driverNameOf(app) ?? app, appOptions, appSocket };
   // The config schema has checked that this is an object. Undefined fields are omitted.
-  return encodeBackupJson({ ...(document as object), ...own, ...passphrase, ...application });
+  return { ...(document as object), ...own, ...passphrase, ...application };
 }
