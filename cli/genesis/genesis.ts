@@ -67,17 +67,20 @@ import { isAuxiliaryIn, membersMin } from '../../protocol/base/modes.ts';
 import { type Genesis, ISSUERS_MAX } from '../../protocol/chain/genesis.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
 import { fillFolderAtomically } from '../../storage/files.ts';
+import { hostOfUrl } from '../shared/addresses.ts';
 import {
   allowHttpConfigOption,
+  exposeOption,
   hostNameOption,
   httpsSettingsOf,
+  leaveOpenOption,
   metricsOption,
   metricsRoleAt,
-  requireEncryptedTokens,
   tlsCertOption,
   tlsKeyOption,
   validateConfigDocument,
 } from '../shared/config-edits.ts';
+import { type GuardedConfig, guardConfig } from '../shared/config-guard.ts';
 import { applySetting, configSettingOption } from '../shared/config-setting.ts';
 import { driverArgumentOption, testGenesisDriverSettings } from '../shared/driver-trial.ts';
 import { isDriver } from '../shared/drivers.ts';
@@ -140,7 +143,7 @@ import {
 } from './app-option.ts';
 import { describeGenesis } from './describe-genesis.ts';
 import { parseParameters } from './init.ts';
-import { openOption, requireIssuerOrOpen, requireOpenToExpose } from './open-option.ts';
+import { openOption, requireIssuerOrOpen } from './open-option.ts';
 
 /** The application listens here under deploy/synod-app.service, and in the Helm chart. */
 const APP_SOCKET = '/run/synod-app/app.sock';
@@ -191,8 +194,8 @@ const defineSign = () =>
   new Command('sign')
     .summary("sign your party's public file with your operator key and issuer key")
     .description(
-      'Sign your party.json with your operator key, and with your issuer key if the file names one. Run this on a ' +
-        'machine that runs no node.',
+      'On success, the party file has a valid signature of each key that you gave. It needs that of your operator ' +
+        'key, and that of your issuer key if it names one. Run this on a machine that runs no node.',
     )
     .argument('<file>', 'a copy of party.json; the signatures are added to this file')
     .requiredOption(
@@ -225,9 +228,9 @@ const defineAssemble = () =>
   new Command('assemble')
     .summary('build a genesis file from the public files of all parties')
     .description(
-      'Build a genesis file from the public files of all parties. This needs no secret key, so anybody can do it. ' +
-        'The issuers come from the party files, which are then written beside the genesis file, such as into ' +
-        'genesis.parties.json.',
+      "On success, the genesis file has every party's name, keys and address unchanged, so each party can accept " +
+        'it. This needs no secret key, so anybody can do it. The issuers come from the party files, which are then ' +
+        'written beside the genesis file, such as into genesis.parties.json.',
     )
     .argument(
       '<parties...>',
@@ -280,7 +283,7 @@ async function assembleGenesis(files: readonly string[], options: OptionsOf<type
   const issuers = collectIssuers(recorded, options);
   requireIssuerForDriver(options, issuers);
   requireIssuerOrOpen(
-    members.map(({ address }) => hostOf(new URL(address!))), // checked above
+    members.map(({ address }) => hostOfUrl(address!)), // checked above
     { ...options, ...(issuers && { issuer: issuers }) },
   );
   const rest = {
@@ -330,9 +333,6 @@ function collectIssuers(
   return issuers.length === 0 ? undefined : issuers;
 }
 
-/** Returns the host without the brackets of an IPv6 address. */
-const hostOf = ({ hostname }: URL): string => hostname.replace(/^\[|\]$/g, '');
-
 async function showGenesis(file: string, { party }: { readonly party?: string }): Promise<void> {
   const { genesis } = unwrapOrThrow(loadGenesis(native, file));
   // Check before printing, so that a party whose entry was changed gets no chain id to confirm.
@@ -379,6 +379,8 @@ const configuringCommand = (name: string) =>
     .addOption(tlsCertOption())
     .addOption(tlsKeyOption())
     .addOption(allowHttpConfigOption())
+    .addOption(exposeOption())
+    .addOption(leaveOpenOption())
     .addOption(metricsOption())
     .addOption(configSettingOption());
 
@@ -400,11 +402,11 @@ const defineAccept = () =>
   configuringCommand('accept')
     .summary('install a reviewed genesis file, and write your config')
     .description(
-      "Copy a reviewed genesis file and the party files beside it into your party's directory, and write your " +
-        "replica's config there.",
+      "On success, your party's directory holds a member of exactly the chain that you have compared, and other " +
+        'hosts get no access that you have not allowed. The command writes your config there, and copies the ' +
+        'genesis file and the party files beside it.',
     )
     .requiredOption('--party <dir>', 'the directory that `synod keys generate --party` made for you')
-    .option('--open', 'listen beyond loopback, although the network has no issuer and only loopback addresses')
     .addOption(driverArgumentOption());
 
 /**
@@ -425,11 +427,6 @@ async function acceptGenesis(file: string, options: OptionsOf<typeof defineAccep
   );
   dropRootToOwnerOf([join(directory, REPLICA_KEY_FILE)]);
   const config = buildPartyConfig(genesis, party, options);
-  if (!hasIssuers(genesis.initial) && !options.open)
-    requireOpenToExpose(
-      genesis.initial.members.map(({ address }) => hostOf(new URL(address!))), // checked above
-      validateConfigDocument(CONFIG_FILE, config),
-    );
   await testGenesisDriverSettings(genesis.initial.app, options.appOption);
 
   const configFile = join(directory, CONFIG_FILE);
@@ -467,8 +464,9 @@ const defineJoin = () =>
   configuringCommand('join')
     .summary('create the files of a new member for a running network')
     .description(
-      "Write a new replica key, its sign-state and a config into a node's directory, and print the public key. " +
-        'The party files beside the genesis file are copied too.',
+      'On success, the directory holds a node of exactly this chain with a new key, and other hosts get no ' +
+        'access that you have not allowed. The node votes only after the operators have added the printed public ' +
+        'key. The party files beside the genesis file are copied too.',
     )
     .requiredOption('--to <dir>', 'the new or empty directory of the node')
     .requiredOption('--name <name>', 'the name of the new member, or of the member whose host is lost')
@@ -513,10 +511,10 @@ async function joinNetwork(file: string, options: OptionsOf<typeof defineJoin>):
   if (operatorKey !== undefined) await writeLine(describeSigningStep(join(options.to, PARTY_FILE)));
 }
 
-async function writeGenesisAndConfig(directory: string, genesis: Bytes, config: NodeConfigDocument): Promise<void> {
+async function writeGenesisAndConfig(directory: string, genesis: Bytes, config: GuardedConfig): Promise<void> {
   await updateFile(join(directory, GENESIS_FILE), genesis);
   await updateFile(join(directory, SCHEMA_FILE), encodePrettyJson(configJsonSchema()));
-  await updateFile(join(directory, CONFIG_FILE), encodePrettyJson(config));
+  await config.write(join(directory, CONFIG_FILE));
 }
 
 async function printStartAdvice({ initial: { app } }: Genesis, directory: string, flags: string[]): Promise<void> {
@@ -526,12 +524,12 @@ async function printStartAdvice({ initial: { app } }: Genesis, directory: string
   await writeLine(`next: ${enable}, or without systemd: ${start}`);
 }
 
-/** Returns the content of a node's config file. @throws CommandError if the config is invalid */
+/** Returns the writer of a node's config file. @throws CommandError if the config is invalid, or exposes the node */
 function buildPartyConfig(
   { initial }: Genesis,
   own: Pick<Party, 'name' | 'address'>,
   options: ConfigOptions,
-): NodeConfigDocument {
+): GuardedConfig {
   const { members, app } = initial;
   const url = new URL(own.address);
   const behindProxy = url.protocol === 'wss:';
@@ -539,7 +537,10 @@ function buildPartyConfig(
     throw usageError(`${own.address} is a TLS proxy`, 'Give --listen HOST:PORT, to which the proxy forwards.');
 
   // A URL leaves out the default port.
-  const listen = options.listen ?? { host: listenHostFor(hostOf(url)), port: integerParser(0)(url.port || '80') };
+  const listen = options.listen ?? {
+    host: listenHostFor(hostOfUrl(own.address)),
+    port: integerParser(0)(url.port || '80'),
+  };
   const http = options.http ?? { host: '127.0.0.1', port: listen.port + HTTP_PORT_OFFSET };
   if (http.port > 65_535) throw usageError(`there is no port ${http.port} for the HTTP API`, 'Give --http HOST:PORT.');
 
@@ -566,9 +567,6 @@ function buildPartyConfig(
   };
 
   for (const setting of options.set ?? []) applySetting(config, setting);
-  requireEncryptedTokens(validateConfigDocument(CONFIG_FILE, config), {
-    isPermissioned: hasIssuers(initial),
-    allowHttp: options.allowHttp,
-  });
-  return config;
+  validateConfigDocument(CONFIG_FILE, config);
+  return guardConfig(CONFIG_FILE, config, { epochs: [initial], consent: options });
 }

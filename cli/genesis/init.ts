@@ -10,7 +10,7 @@ import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { isByzantine, membersMin, quorumsOf } from '../../protocol/base/modes.ts';
 import { isLoopback } from '../shared/addresses.ts';
-import { allowHttpConfigOption, requireEncryptedTokens } from '../shared/config-edits.ts';
+import { allowHttpConfigOption } from '../shared/config-edits.ts';
 import { driverArgumentOption, testGenesisDriverSettings } from '../shared/driver-trial.ts';
 import { usageError } from '../shared/errors.ts';
 import { resolvePublicKey } from '../shared/key-files.ts';
@@ -47,7 +47,8 @@ const define = () =>
   new Command('init')
     .summary('create the keys, configs and genesis file of a new network')
     .description(
-      'Create all files of a new network: the genesis file, and a directory with config and key for each replica. ' +
+      'On success, the directory holds a new network that is ready to start, and other hosts get no access that ' +
+        'you have not allowed. It has the genesis file, and a directory with config and key for each replica. ' +
         'This command starts nothing and copies nothing to other hosts. All keys are made on this machine. If the ' +
         'members do not trust each other, use `synod genesis` instead.',
     )
@@ -117,15 +118,6 @@ async function initNetwork(directory: string, options: Options): Promise<void> {
     hosts !== undefined
       ? planRemoteReplicas(hosts)
       : planLocalReplicas(count, host, options.basePort ?? (await findFreePortRange(host, 2 * count)));
-  for (const { http } of replicas)
-    requireEncryptedTokens(
-      { http },
-      {
-        isPermissioned: issuers !== undefined,
-        allowHttp: options.allowHttp,
-        remedy: 'Use --hosts, which keeps the HTTP API on loopback',
-      },
-    );
 
   const passphrase = await readInitPassphrase(options);
   const { passphraseFile } = options;
@@ -141,6 +133,8 @@ async function initNetwork(directory: string, options: Options): Promise<void> {
     app,
     passphrase,
     passphraseFile: isFileReusable ? passphraseFile : null,
+    consent: options,
+    remedies: { allowHttp: 'Use --hosts, which keeps the HTTP API on loopback' },
   });
 
   const { n, f, quorum } = quorumsOf(genesis.initial);

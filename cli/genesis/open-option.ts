@@ -1,9 +1,8 @@
 // The option `--open`. On a chain without issuers, everybody who reaches a replica can read and write. So if other
 // hosts can reach the replicas, the founder must choose between `--issuer` and `--open`. If all addresses are loopback,
-// the founder was not asked, so a party that listens elsewhere needs `--open`.
+// the founder was not asked, so a node that listens elsewhere needs `--open` (shared/config-guard.ts).
 
 import { Option } from 'commander';
-import type { NodeConfig } from '../../daemon/config.ts';
 import { isLoopback } from '../shared/addresses.ts';
 import { usageError } from '../shared/errors.ts';
 
@@ -25,17 +24,5 @@ export function requireIssuerOrOpen(hosts: readonly string[], { issuer, open }: 
   throw usageError(
     `the network has no issuer, so anybody who reaches ${exposed} could read and write`,
     'Make a key with `synod keys generate issuer.key`, and add --issuer issuer.key. For a public network, add --open.',
-  );
-}
-
-/** Throws if a party's config exposes a chain without issuers whose members all have loopback addresses. */
-export function requireOpenToExpose(memberHosts: readonly string[], { listen, http }: NodeConfig): void {
-  if (!memberHosts.every(isLoopback)) return;
-  const ports = [listen, http, http?.roles?.read, http?.roles?.submit];
-  const exposed = ports.map((port) => port?.host).find((host) => host !== undefined && !isLoopback(host));
-  if (exposed === undefined) return;
-  throw usageError(
-    `the network has no issuer, so anybody who reaches ${exposed} could read and write`,
-    'Have the genesis file assembled with --issuer, or listen on loopback. For a public network, add --open.',
   );
 }

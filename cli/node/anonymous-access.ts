@@ -12,10 +12,13 @@ import { native } from '../../crypto/native.ts';
 import { hasEverHadIssuers } from '../../daemon/access/access.ts';
 import { CONFIG_CHECK_MS, listOpenFields } from '../../daemon/access/openness.ts';
 import { loadGenesis, type NodeConfig, type NodeConfigDocument } from '../../daemon/config.ts';
-import { readConfigDocument, requireEncryptedTokens, writeConfigDocument } from '../shared/config-edits.ts';
+import { readConfigDocument } from '../shared/config-edits.ts';
+import { type ConfigCheck, guardConfig } from '../shared/config-guard.ts';
 import { loadEpochs, ownEpochsFile } from '../shared/epochs-file.ts';
 import { CommandError, unwrapOrThrow } from '../shared/errors.ts';
 import { printNotice } from '../shared/output.ts';
+
+export { leaveOpenOption } from '../shared/config-edits.ts';
 
 export interface AccessChoice {
   readonly close?: true;
@@ -24,14 +27,12 @@ export interface AccessChoice {
 }
 
 export const closeOption = () =>
-  new Option('--close', "change the node's config, so that reading and submitting need a token").conflicts('leaveOpen');
-
-export const leaveOpenOption = () => new Option('--leave-open', 'allow anonymous access, without a token');
+  new Option('--close', "change the node's config, so that its HTTP API needs a token").conflicts('leaveOpen');
 
 export const describeOpenFields = (fields: readonly string[]): string =>
   `callers without a token can use the chain at this node (open: ${fields.join(', ')})`;
 
-export const openAccessError = (file: string, fields: readonly string[]): CommandError =>
+const openAccessError = (file: string, fields: readonly string[]): CommandError =>
   new CommandError({
     code: 'access-open',
     sentence: `${file}: ${describeOpenFields(fields)}`,
@@ -71,21 +72,35 @@ export async function applyAccessChoice(
 }
 
 /** True if an epoch that this node knows has issuers. The node stays closed after the last one is removed. */
-export function isChainPermissioned(config: NodeConfig): boolean {
+export const isChainPermissioned = (config: NodeConfig): boolean => hasEverHadIssuers(loadOwnEpochs(config));
+
+function loadOwnEpochs(config: NodeConfig) {
   const { genesis } = unwrapOrThrow(loadGenesis(native, config.genesis));
-  return hasEverHadIssuers(loadEpochs(genesis, ownEpochsFile(config)));
+  return loadEpochs(genesis, ownEpochsFile(config));
+}
+
+/** Replaces a node's config by an edited document. Returns false if the document is unchanged. @throws CommandError */
+export async function saveEditedConfig(
+  before: NodeConfig,
+  document: NodeConfigDocument,
+  check: Pick<ConfigCheck, 'consent' | 'remedies'>,
+): Promise<boolean> {
+  const { file } = before;
+  // A pod repeats its options at each start, so no check may stop a run that changes nothing.
+  if (isDeepStrictEqual(document, readConfigDocument(file))) return false;
+
+  await guardConfig(file, document, { ...check, before, epochs: loadOwnEpochs(before).documents }).write(file);
+  // When the command ends, a running node must already refuse strangers (AUTH-14).
+  await sleep(2 * CONFIG_CHECK_MS);
+  return true;
 }
 
 async function saveConfigRequiringTokens(before: NodeConfig, allowHttp: boolean | undefined): Promise<void> {
   const { file } = before;
   const document = readConfigDocument(file);
   requireTokens(document);
-  if (isDeepStrictEqual(document, readConfigDocument(file))) return;
 
-  const remedy = 'Set `http.tls` in the config (docs/how-to/tls.md)';
-  requireEncryptedTokens(document, { before, isPermissioned: isChainPermissioned(before), allowHttp, remedy });
-  await writeConfigDocument(file, document);
-  // When the command ends, a running node must already refuse strangers (AUTH-14).
-  await sleep(2 * CONFIG_CHECK_MS);
-  printNotice(`${file} now requires tokens. Make a new backup, because an older one would restore the open config.`);
+  const remedies = { allowHttp: 'Set `http.tls` in the config (docs/how-to/tls.md)' };
+  if (await saveEditedConfig(before, document, { consent: { allowHttp }, remedies }))
+    printNotice(`${file} now requires tokens. Make a new backup, because an older one would restore the open config.`);
 }

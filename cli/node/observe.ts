@@ -5,9 +5,9 @@
 // needs tokens. With `--leave-open` it needs none, and submits under the observer's key, so one grant covers reading
 // and writing.
 //
-// Invariant: no option offers access without a token to other hosts, unless `--leave-open` is given too. A new observer
-// that other hosts can reach requires tokens. An existing one may have callers without a token, so its operator must
-// choose.
+// Invariant: no option offers access without a token to other hosts, unless the operator allows that too
+// (shared/config-guard.ts). A new observer whose HTTP API other hosts can reach requires tokens. An existing one may have
+// callers without a token, so its operator must choose.
 //
 // The folder is an ordinary node's folder, and is written completely or not at all. All options are saved in its
 // config, so the other commands and the systemd unit see the same node. A supervisor can repeat the same command.
@@ -19,8 +19,7 @@ import { Command, Option } from 'commander';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { hasIssuers } from '../../daemon/access/access.ts';
-import { accessModeOf, listOpenFields } from '../../daemon/access/openness.ts';
-import { addressOfRole } from '../../daemon/access/roles.ts';
+import { accessModeOf } from '../../daemon/access/openness.ts';
 import { type TokenSet, TokenStore, tokenSetSchema } from '../../daemon/access/tokens.ts';
 import {
   dataPaths,
@@ -35,20 +34,19 @@ import { loadKeyPair } from '../../daemon/http/key-pair.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { usableAddress } from '../../protocol/epoch/address.ts';
 import { fillFolderAtomically } from '../../storage/files.ts';
-import { isLoopback } from '../shared/addresses.ts';
 import {
   allowHttpConfigOption,
+  exposeOption,
   hostNameOption,
   httpsSettingsOf,
   metricsOption,
   metricsRoleAt,
   readConfigDocument,
-  requireEncryptedTokens,
   tlsCertOption,
   tlsKeyOption,
   validateConfigDocument,
-  writeConfigDocument,
 } from '../shared/config-edits.ts';
+import { guardConfig, listHttpEntrances } from '../shared/config-guard.ts';
 import { applySetting, configSettingOption } from '../shared/config-setting.ts';
 import { unwrapOrThrow, usageError } from '../shared/errors.ts';
 import { readJsonFile } from '../shared/input-files.ts';
@@ -64,26 +62,22 @@ import { asksKeyboard, readNewKeyPassphrase } from '../shared/passphrase.ts';
 import { findFreePortRange } from '../shared/ports.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
 import { integerParser } from '../shared/values.ts';
-import {
-  closeOption,
-  isChainPermissioned,
-  leaveOpenOption,
-  openAccessError,
-  requireTokens,
-} from './anonymous-access.ts';
+import { closeOption, leaveOpenOption, requireTokens, saveEditedConfig } from './anonymous-access.ts';
 import { runNode } from './start.ts';
 import { EXPORT_BYTES_MAX, importTokenSet } from './token.ts';
 
 const LOOPBACK = '127.0.0.1';
 const DEFAULT_PORT = 8100;
+const remedies = { leaveOpen: 'Add --close to require a token from every caller' };
 
 const define = () =>
   new Command('observe')
     .summary('make and run an observer (a node without a vote)')
     .description(
-      'Run an observer (a full node without a vote) that verifies and keeps every block. By default its HTTP API ' +
-        "listens on loopback, and needs tokens if the chain is permissioned. The first run makes the node's folder, and every run saves its " +
-        'options in the config there.',
+      'On success, the folder holds an observer of this chain with your options, and other hosts get no access ' +
+        'that you have not allowed. An observer is a full node without a vote, which verifies and keeps every block. ' +
+        'By default its HTTP API listens on loopback, and needs tokens if the chain is permissioned. The first run ' +
+        'makes the folder. Without --init, the command then runs the observer.',
     )
     .argument('<genesis>', "the network's genesis document, from somebody whom you trust")
     .argument('[folder]', "the folder for the observer's key, config and log", 'observer')
@@ -107,6 +101,7 @@ const define = () =>
       'listen here for the SDK and for other observers (default: a free port on loopback)',
       parseHostAndPort,
     )
+    .addOption(exposeOption())
     .option(
       '--source <url>',
       'also use the node at this ws:// address, such as your own member, which is enough if the other members are ' +
@@ -213,38 +208,14 @@ function addSource(document: NodeConfigDocument, url: string): void {
   document.sources = { ...sources, [`source-${index}`]: url };
 }
 
-/** Returns the settings that suggest callers on other hosts: addresses beyond loopback, host names, and TLS. */
-function listExposure({ http }: NodeConfig): string[] {
-  if (http === null) return [];
-
-  const hosts = (['read', 'submit'] as const).map((role) => addressOfRole(http, role).host);
-  return [...hosts.filter((host) => !isLoopback(host)), ...http.names, ...(http.tls ? ['(TLS)'] : [])];
-}
-
-/** Returns the fields that let a caller without a token use this chain, also those that are open by default. */
-function listAnonymousFields(config: NodeConfig, isPermissioned: boolean): string[] {
-  const open = (['read', 'submit'] as const).filter((role) => accessModeOf(config, role, isPermissioned) === 'open');
-  return [...new Set([...open.map((role) => `http.roles.${role}`), ...listOpenFields(config)])];
-}
-
 async function updateObserver(before: NodeConfig, options: Options): Promise<void> {
   const { file } = before;
   const document = readConfigDocument(file);
-  const after = await applyOptions(file, document, options);
+  await applyOptions(file, document, options);
   if (options.close) requireTokens(document);
-  // A pod repeats its options at each start, so no check may stop a run that changes nothing.
-  if (isDeepStrictEqual(document, readConfigDocument(file))) return;
 
-  const isPermissioned = isChainPermissioned(before);
-  const listOpen = (config: NodeConfig) => listAnonymousFields(config, isPermissioned);
-  const hasGrown = (list: (config: NodeConfig) => string[]) => list(after).some((item) => !list(before).includes(item));
-  const isOpenToOthers = listOpen(after).length > 0 && listExposure(after).length > 0;
-  const needsChoice = isOpenToOthers && (hasGrown(listExposure) || hasGrown(listOpen));
-  if (needsChoice && !options.close && !options.leaveOpen) throw openAccessError(file, listOpen(after));
-  requireEncryptedTokens(document, { before, isPermissioned, allowHttp: options.allowHttp });
-
-  await writeConfigDocument(file, document);
-  printNotice(`The options are saved in ${file}. If the observer is running already, restart it.`);
+  if (await saveEditedConfig(before, document, { consent: options, remedies }))
+    printNotice(`The options are saved in ${file}. If the observer is running already, restart it.`);
 }
 
 async function buildObserverConfig(
@@ -271,16 +242,12 @@ async function buildObserverConfig(
   };
   if (isPermissioned && !options.leaveOpen) requireTokens(document);
 
-  const isExposed = listExposure(await applyOptions(file, document, options)).length > 0;
-  if (options.close || (isExposed && !options.leaveOpen)) {
-    requireTokens(document);
+  const config = await applyOptions(file, document, options);
+  const isExposed = (['read', 'submit'] as const).some((role) => listHttpEntrances(config, role).length > 0);
+  if (options.close || (isExposed && !options.leaveOpen)) requireTokens(document);
 
-    // If `--set` opens a role, the next run of the same command would undo the closing.
-    const reopened = listOpenFields(await applyOptions(file, structuredClone(document), options));
-    if (reopened.length > 0 && !options.close) throw openAccessError(file, reopened);
-  }
-
-  requireEncryptedTokens(document, { isPermissioned, allowHttp: options.allowHttp });
+  // Only `--close` outranks a `--set` that opens a role, as it does in each later run of the same command.
+  if (!options.close) await applyOptions(file, document, options);
   return document;
 }
 
@@ -293,12 +260,9 @@ async function createObserver(
 ) {
   await files.requireEmptyDirectory(resolve(folder));
   const secret = SecretKey.generate();
-  const config = await buildObserverConfig(
-    join(folder, files.CONFIG_FILE),
-    secret,
-    hasIssuers(genesis.initial),
-    options,
-  );
+  const file = join(folder, files.CONFIG_FILE);
+  const config = await buildObserverConfig(file, secret, hasIssuers(genesis.initial), options);
+  const guarded = guardConfig(file, config, { epochs: [genesis.initial], consent: options, remedies });
 
   const hasGivenAddress = Object.keys({ ...config.peers, ...config.sources }).length > 0;
   if (!hasGivenAddress && genesis.initial.members.every(({ address }) => usableAddress(address) === undefined))
@@ -312,7 +276,7 @@ async function createObserver(
     createFile(copy, document);
     await keepPartyFiles(copy, partyFiles);
     if (genesis.recoveries) createFile(recoveriesFile(copy), `${genesis.recoveries.map(toHex).join('\n')}\n`);
-    createFile(join(draft, files.CONFIG_FILE), files.encodePrettyJson(config));
+    await guarded.write(join(draft, files.CONFIG_FILE));
     await writeKeyFile(join(draft, files.REPLICA_KEY_FILE), secret, passphrase);
     await files.createSignState(dataPaths(join(draft, files.DATA_DIRECTORY)).signState, secret, genesis);
   });

@@ -25,6 +25,7 @@ import { isValidAddress } from '../../protocol/epoch/address.ts';
 import { foundingProblem } from '../../protocol/epoch/successor.ts';
 import { fillFolderAtomically, finishPendingMoves, listFolderContent } from '../../storage/files.ts';
 import { isLoopback } from './addresses.ts';
+import { type ConfigCheck, guardConfig } from './config-guard.ts';
 import { CommandError, usageError } from './errors.ts';
 import { writeKeyFile } from './key-files.ts';
 import { formatUrlHost, type HostAndPort } from './options.ts';
@@ -45,7 +46,7 @@ export const DATA_DIRECTORY = 'data';
 /** On a real host the HTTP API listens this far above the replica's port, on the loopback interface. */
 export const HTTP_PORT_OFFSET = 1000;
 
-export interface NetworkPlan {
+export interface NetworkPlan extends Pick<ConfigCheck, 'consent' | 'remedies'> {
   readonly directory: string;
   readonly name: string;
   /** Default: pbft. */
@@ -90,6 +91,16 @@ export function listenHostFor(host: string): string {
 
 /** Replicas on hosts of their own. Their HTTP API listens on loopback only. */
 export function planRemoteReplicas(hosts: readonly HostAndPort[]): PlannedReplica[] {
+  const addresses = hosts.flatMap(({ host, port }) =>
+    [port, port + HTTP_PORT_OFFSET].map((each) => `${formatUrlHost(host).toLowerCase()}:${each}`),
+  );
+  const shared = addresses.find((address, index) => addresses.indexOf(address) < index);
+  if (shared !== undefined)
+    throw usageError(
+      `--hosts: two replicas would listen at ${shared}`,
+      `Give each replica of a host its own port. Its HTTP port is ${HTTP_PORT_OFFSET} above that.`,
+    );
+
   return hosts.map(({ name, host, port }, index) => {
     if (port + HTTP_PORT_OFFSET > 65_535)
       throw usageError(`--hosts: port ${port} leaves no room for the HTTP port, which is ${HTTP_PORT_OFFSET} above it`);
@@ -135,6 +146,15 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
       : 'Names come from --name, --hosts and --replicas.',
   );
 
+  const { consent = {}, remedies = {} } = plan;
+  const configs = plan.replicas.map((replica) =>
+    guardConfig(join(directory, replica.name, CONFIG_FILE), buildReplicaConfig(plan, replica, directory), {
+      epochs: [genesis.initial],
+      consent,
+      remedies,
+    }),
+  );
+
   await fillFolderAtomically(directory, async (draft) => {
     createFile(join(draft, GENESIS_FILE), document);
     await writeKeyFile(join(draft, CLIENT_KEY_FILE), SecretKey.generate(), plan.passphrase);
@@ -147,7 +167,7 @@ export async function createNetwork(plan: NetworkPlan): Promise<CreatedNetwork> 
       // A copy of the genesis document in each: a replica's directory is all that its host needs.
       createFile(join(folder, GENESIS_FILE), document);
       writeConfigSchema(folder);
-      createFile(join(folder, CONFIG_FILE), encodeReplicaConfig(plan, replica, directory));
+      await configs[index]!.write(join(folder, CONFIG_FILE));
       await writeKeyFile(join(folder, REPLICA_KEY_FILE), secrets[index]!, plan.passphrase);
       await createSignState(dataPaths(join(folder, DATA_DIRECTORY)).signState, secrets[index]!, genesis);
     }
@@ -174,13 +194,13 @@ export async function createLocalNetwork(
   return createNetwork({ ...plan, replicas, passphrase: null, passphraseFile: null });
 }
 
-function encodeReplicaConfig(
+function buildReplicaConfig(
   { replicas, passphraseFile }: NetworkPlan,
   replica: PlannedReplica,
   directory: string,
-): Bytes {
+): NodeConfigDocument {
   const others = replicas.filter(({ name }) => name !== replica.name);
-  return encodePrettyJson({
+  return {
     $schema: `./${SCHEMA_FILE}`,
     genesis: GENESIS_FILE,
     member: replica.name,
@@ -194,7 +214,7 @@ function encodeReplicaConfig(
     http: replica.http,
     log: { level: 'info', format: 'json' },
     retainBlocks: 'all',
-  } satisfies NodeConfigDocument);
+  };
 }
 
 /** Writes the config's JSON Schema beside the config. So `$schema` resolves offline, wherever the directory moves. */

@@ -36,6 +36,8 @@ t.test('a network beyond loopback needs --issuer or --open', async (t) => {
   for (const where of ['--hosts 127.0.0.1:7000,b:7000,c:7000', '--host 0.0.0.0'])
     t.match(await run(`${init} ${where}`), { code: 2, stderr: /no issuer.*--issuer.*--open/s }, where);
   t.match(await run(`${init} --host 0.0.0.0 --base-port 7000 --issuer ${issuer}`), plainTokens);
+  for (const hosts of ['a:7000,a:7000,c:7000', 'a:7000,a:8000,c:7000'])
+    t.match(await run(`${init} --open --hosts ${hosts}`), { code: 2, stderr: /two replicas would listen at a:/ });
   t.notOk(fs.existsSync(at('net')));
 
   t.match(await run(`${init} --hosts 127.0.0.1:7000,127.0.0.1:7001,127.0.0.1:7002`), { code: 0 });
@@ -79,6 +81,41 @@ t.test('no config takes tokens without TLS beyond loopback, unless an option say
   t.match(await run(`${pod} --allow-http`), { code: 0 });
   t.match(await run(pod), { code: 0 }, 'the pod of an older chart starts on its volume');
   t.match(await run('observe closed/genesis.json shared --init --close --http 0.0.0.0:8000'), plainTokens);
+});
+
+t.test('[AUTH-30] every command that writes a config refuses the same exposures', async (t) => {
+  const linesFor = (network: string) => {
+    const genesis = `${network}/genesis.json`;
+    const chain = toHex(unwrapOrThrow(loadGenesis(native, at(genesis))).genesis.chainId);
+    return {
+      join: `genesis join ${genesis} --chain ${chain} --name a --address ws://127.0.0.1:1 --unencrypted --to`,
+      observe: `observe ${genesis} --init --unencrypted`,
+    };
+  };
+  const local = linesFor('net');
+  const closed = linesFor('closed');
+  const listen = '--listen 0.0.0.0:7000';
+  const cases: [command: string, options: string, consent: string][] = [
+    [local.join, listen, '--open'],
+    [local.join, '--set http.host=::', '--open'],
+    [local.join, '--set listen.behindProxy=true', '--open'],
+    [local.observe, `--close ${listen}`, '--open'],
+    [local.observe, '--leave-open --set listen.host=::', '--open'],
+    [closed.join, `--set reading=open ${listen}`, '--leave-open'],
+    [closed.observe, `--set reading=open ${listen}`, '--leave-open'],
+  ];
+
+  for (const [index, [command, options, consent]] of cases.entries()) {
+    const line = `${command} door-${index} ${options}`;
+    t.match(await run(line), { code: 2, stderr: new RegExp(`anybody who reaches.*or add ${consent} `, 's') }, line);
+    t.notOk(fs.existsSync(at(`door-${index}`)));
+    t.match(await run(`${line} ${consent}`), { code: 0 }, consent);
+  }
+
+  const saved = fs.readFileSync(at('early/config.json'));
+  t.match(await run(`${local.observe} early --close ${listen}`), { code: 2, stderr: /--open/ }, 'an edit');
+  t.strictSame(fs.readFileSync(at('early/config.json')), saved);
+  t.match(await run(`${local.observe} door-3 --port 8200`), { code: 0 }, 'an earlier exposure stays allowed');
 });
 
 t.test('--set reads a value by the type of its field', async (t) => {

@@ -57,6 +57,17 @@ const rules: readonly Rule[] = [
     },
   },
   {
+    title: '[AUTH-30] a config is written with shared/config-guard.ts',
+    // A call that writes, copies or renames and names a config's file, or a call that encodes a config.
+    pattern:
+      /\b((create|update|write|copy|rename|link|cp|plan)(Key)?(File|Output|ReadableBytes)?(Sync)?)(?<!\.write)\([^;]*?(CONFIG_FILE|config\.json|\bconfig\.file\b(?!\))|\bconfigFile\b)|\b(encode\w*Json|JSON\.stringify)\((\{ \.\.\.)?\(?(config|document)\b(?!\.)/,
+    planted: 'await updateFile(join(folder, CONFIG_FILE), text);',
+    allowed: {
+      'cli/shared/config-guard.ts': 'it is the guard',
+      'cli/shared/config-edits.ts': 'it encodes a document to validate it, and writes nothing',
+    },
+  },
+  {
     title: 'text is printed with shared/output.ts',
     pattern: /\b(stdout|stderr|#?stream)\.write\(|\bconsole\.(log|error|warn|info)\(/,
     planted: 'process.stderr.write(text);',
