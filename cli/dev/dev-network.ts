@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { toHex } from '../../crypto/bytes.ts';
+import { hasEverHadIssuers } from '../../daemon/access/access.ts';
 import { modulePath, resolveAppModule } from '../../daemon/process/project-files.ts';
 import type { DriverSetup } from '../../hosting/contract/driver.ts';
 import { chainFactsOf } from '../../hosting/process/host.ts';
@@ -11,14 +12,15 @@ import { isAuxiliaryIn, type Protocol } from '../../protocol/base/modes.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import { loadDriverParameters, resolveGenesisApp } from '../genesis/app-option.ts';
 import type { ClusterMember } from '../shared/cluster.ts';
-import { loadDriverSetup } from '../shared/drivers.ts';
+import { loadDriverSetup, wrapDriverErrors } from '../shared/drivers.ts';
+import { loadKnownEpochs } from '../shared/epochs-file.ts';
 import { usageError } from '../shared/errors.ts';
 import { findGenesis, findNetwork, type KnownReplica } from '../shared/network.ts';
 import { CONFIG_FILE, createLocalNetwork } from '../shared/network-files.ts';
 import type { NodeApi } from '../shared/node-api.ts';
 import { claimFreePortRange } from '../shared/ports.ts';
 import { createDevAccess } from './dev-access.ts';
-import { assignRpcPorts, devSettingsOf, rpcUrlsOf } from './dev-driver.ts';
+import { addRpcSecret, assignRpcPorts, devSettingsOf, rpcUrlsOf } from './dev-driver.ts';
 import { chooseDebugTarget, type DebugTarget, type InspectOptions } from './dev-inspect.ts';
 
 export interface DevNetworkChoice {
@@ -95,7 +97,9 @@ export async function planDevProcesses(directory: string, choice: DevProcessChoi
   const executing = module === undefined ? [] : names.filter((name) => !isAuxiliaryIn(genesis.initial, name));
   const given = executing.map((_, index) => appArgumentsFor(index, args));
   const local = setup === undefined ? given : await assignRpcPorts(setup, settings, given, replicas, !isForTest);
-  const rpcUrls = setup === undefined ? [] : rpcUrlsOf(setup, local);
+  if (setup !== undefined && hasEverHadIssuers(loadKnownEpochs(genesis, { directory, config: null }, undefined).epochs))
+    for (const [index, own] of local.entries()) local[index] = await addRpcSecret(setup, directory, own);
+  const rpcUrls = setup === undefined ? [] : await wrapDriverErrors(() => rpcUrlsOf(setup, local));
   const debugTarget = await chooseDebugTarget(choice, names, executing);
 
   const members = present.map(({ name, url }): DevMember => {

@@ -225,7 +225,7 @@ async function runReplicas(
   if (module !== undefined && driver === undefined) printLedgerHints(directory);
   if (debugTarget !== null) printDebuggerAddresses(debugTarget);
   cluster.startAll();
-  if (driver !== undefined) void awaitRpcWelcomeLines(driver.setup, settings, driver.options).then(print);
+  if (driver !== undefined) void awaitRpcWelcomeLines(driver.setup, settings, driver.options, directory).then(print);
   if (options.json || hasDevAccess(directory))
     cluster
       .prepareToServe(SERVING_TIMEOUT_MS)

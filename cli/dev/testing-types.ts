@@ -27,7 +27,7 @@ export interface MemberFacts {
   readonly httpUrl: string;
   /** The address for the SDK's `connect`. */
   readonly url: string;
-  /** The RPC of `evm` or `abci`, or null. */
+  /** The RPC of `evm` or `abci`, or null. On a permissioned chain, the URL's path is the RPC's secret. */
   readonly rpcUrl: string | null;
   /** The id of the member's latest process. */
   readonly pid: number;

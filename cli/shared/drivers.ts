@@ -6,7 +6,7 @@
 
 import { parseExact } from '../../crypto/exact-json.ts';
 import { driverNameOf, moduleUrl, resolveAppModule } from '../../daemon/process/project-files.ts';
-import { type DriverSetup, readGenesisFile, readOptions } from '../../hosting/contract/driver.ts';
+import { type DriverSetup, readGenesisFile, readOptions, readRpcSecrets } from '../../hosting/contract/driver.ts';
 import { codeHashOf } from '../../hosting/process/code-hash.ts';
 import type { AppVersion } from '../../protocol/chain/app.ts';
 import { errorMessageOf } from '../../storage/errors.ts';
@@ -49,5 +49,11 @@ export function checkGenesisFile(settings: string, file: string | undefined): vo
 /** Throws if the module is a driver that cannot run with these local options. */
 export async function checkDriver(module: string | undefined, options: readonly string[] = []): Promise<void> {
   const setup = await loadDriverSetup(module);
-  await wrapDriverErrors(() => setup?.checkProgram(readOptions(options, setup.rpcPort)));
+  if (setup === undefined) return;
+
+  await wrapDriverErrors(() => {
+    const local = readOptions(options, setup.rpcPort);
+    readRpcSecrets(local);
+    return setup.checkProgram(local);
+  });
 }

@@ -210,6 +210,11 @@ export interface AppNode {
    * has executed the blocks that the log had at its start.
    */
   whyNotReady?(): string | null;
+  /**
+   * Calls the listener once: now if the chain has ever had issuers, and otherwise before the first block that needs a
+   * grant. From then on, a port of the application must not serve callers without a credential.
+   */
+  onPermissioned?(listener: () => void): void;
 }
 
 export interface Position {

@@ -9,7 +9,7 @@ import { createHash } from 'node:crypto';
 import { statSync } from 'node:fs';
 import { parseArgs } from 'node:util';
 import { InexactJson, parsePortable } from '../../crypto/exact-json.ts';
-import { decodeTextStrictly, describeBadJson, readBoundedFile } from '../../keys/text-file.ts';
+import { decodeTextStrictly, describeBadJson, readBoundedFile, readTextFile } from '../../keys/text-file.ts';
 
 export { SitePolicy } from '../../client/net/site-policy.ts';
 
@@ -42,6 +42,10 @@ export interface LocalOptions {
   readonly port: number;
   /** Further host names of the RPC, and of the sites whose pages may call it. */
   readonly names: readonly string[];
+  /** The file with the secrets of the RPC, of which a caller must send one. */
+  readonly secretFile: string | undefined;
+  /** True if the RPC needs no secret on a permissioned chain. */
+  readonly isOpen: boolean;
   /** The file that `genesisSha256` in the settings names. */
   readonly genesis: string | undefined;
   readonly anyVersion: boolean;
@@ -50,10 +54,12 @@ export interface LocalOptions {
 }
 
 const USAGE =
-  'the local options are [--rpc HOST:PORT] [--rpc-name NAME]... [--genesis FILE] [--any-version] [PROGRAM ARGUMENT...]';
+  'the local options are [--rpc HOST:PORT] [--rpc-name NAME]... [--rpc-secret-file FILE | --rpc-open] [--genesis FILE] [--any-version] [PROGRAM ARGUMENT...]';
 const options = {
   rpc: { type: 'string' },
   'rpc-name': { type: 'string', multiple: true },
+  'rpc-secret-file': { type: 'string' },
+  'rpc-open': { type: 'boolean' },
   genesis: { type: 'string' },
   'any-version': { type: 'boolean' },
 } as const;
@@ -72,8 +78,29 @@ export function readOptions(args: readonly string[], rpcPort: number): LocalOpti
   const invalid = names.find((name) => !/^[\w-]+(\.[\w-]+)*$/.test(name));
   if (invalid !== undefined) throw new Error(`--rpc-name ${invalid}: give one host name, without a scheme or a port`);
 
-  const anyVersion = values['any-version'] === true;
-  return { host, port: Number(port), names, genesis: values.genesis, anyVersion, command: args.slice(end) };
+  const { 'rpc-secret-file': secretFile, 'rpc-open': isOpen = false, 'any-version': anyVersion = false } = values;
+  if (isOpen && secretFile !== undefined) throw new Error('give --rpc-secret-file or --rpc-open, and not both');
+
+  const { genesis } = values;
+  return { host, port: Number(port), names, secretFile, isOpen, genesis, anyVersion, command: args.slice(end) };
+}
+
+const SECRET_FILE_BYTES_MAX = 64 << 10;
+/** These characters need no escape in a URL or a header. */
+const SECRET = /^[\w-]{32,256}$/;
+
+/** Returns the secrets of the RPC, or none if the options name no file. No error quotes the file. */
+export function readRpcSecrets({ secretFile: file }: LocalOptions): string[] {
+  if (file === undefined) return [];
+  const unusable = (problem: string) => new Error(`--rpc-secret-file ${file}: ${problem}`);
+
+  const stats = statSync(file, { throwIfNoEntry: false });
+  if (!stats?.isFile()) throw unusable('give a regular file that exists, because each start reads it');
+  if (stats.mode & 0o006) throw unusable('every user of this host can open it; set its mode to 0600 or 0640');
+
+  const secrets = readTextFile(file, SECRET_FILE_BYTES_MAX).match(/\S+/g) ?? [];
+  if (secrets.length > 0 && secrets.every((secret) => SECRET.test(secret))) return secrets;
+  throw unusable('each line must be 32 to 256 letters, digits, - and _, such as the output of `openssl rand -hex 32`');
 }
 
 export const sha256 = (...parts: readonly (Uint8Array | string)[]): Buffer =>

@@ -28,6 +28,7 @@ import type { StateAtHeight } from '../../client/app-forms.ts';
 import { Backoff } from '../../client/net/backoff.ts';
 import { isForApp, systemTransactionIndexes } from '../../client/system.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
+import { hasEverHadIssuers, hasIssuers } from '../../daemon/access/access.ts';
 import { LogReader } from '../../daemon/gateway/log-reader.ts';
 import type { AppProgress, AppTrouble } from '../../daemon/inspect/why/schema.ts';
 import type { Logger, Meter, ReplicaPort } from '../../daemon/ports.ts';
@@ -425,7 +426,7 @@ export class Executor {
   }
 
   #startProcess(options: StartOptions): Promise<AppProcess> {
-    const { host, replica, pauses, submitter } = this.#parts;
+    const { host, replica, epochs, pauses, submitter } = this.#parts;
     const headAtStart = replica.head().height;
     const quorumTime = () => replica.quorumTime();
     const whyNotReady = () => {
@@ -434,7 +435,8 @@ export class Executor {
       return hasReplayed ? (this.#parts.whyNotReady?.() ?? null) : 'replaying';
     };
 
-    return host.start('state', { ...options, quorumTime, whyNotReady, submit: submitter.submit });
+    const isPermissioned = () => hasIssuers(replica.document) || hasEverHadIssuers(epochs);
+    return host.start('state', { ...options, quorumTime, whyNotReady, isPermissioned, submit: submitter.submit });
   }
 
   /** Returns when a snapshot has replaced the state, when the missing blocks have arrived (LOG-18), or at a stop. */

@@ -47,6 +47,8 @@ export interface AppProcessOptions {
   /** Returns the quorum's clock, or null while it is unknown. */
   readonly quorumTime?: () => number | null;
   readonly whyNotReady?: () => string | null;
+  /** True if the chain has ever had issuers. */
+  readonly isPermissioned?: () => boolean;
   /** Code with another hash is not loaded. */
   readonly pinned?: string | undefined;
   /** A call that takes longer counts as a hang. Default: 30 seconds. */
@@ -273,6 +275,9 @@ class AppConnection {
   #failure: AppError | null = null;
   #isClosing = false;
   #isSubmitting = false;
+  readonly #options: AppProcessOptions;
+  /** As the last status has said. */
+  #isPermissioned = false;
   /** The ticks for which the oldest call has waited. */
   #ticks = 0;
   /** When the process began the oldest call. */
@@ -284,6 +289,7 @@ class AppConnection {
       output = (text) => process.stderr.write(`${markAppLines(text).join('\n')}\n`),
       signal,
     } = options;
+    this.#options = options;
     this.#process = launch(
       { output, message: (message) => this.#onMessage(message, options) },
       { debuggerPort: options.debuggerPort },
@@ -296,11 +302,7 @@ class AppConnection {
       this.killWithError(`${method}: no answer within ${callMsMax} ms; if it is only slow, ${remedy}`, 'app-hung');
     }, callMsMax / TICKS_PER_TIMEOUT);
 
-    const clock = setInterval(() => {
-      const quorumTime = options.quorumTime?.() ?? null;
-      if (options.submit || quorumTime !== null)
-        this.#notifyApp({ quorumTime, notReady: options.whyNotReady?.() ?? null });
-    }, CLOCK_MS);
+    const clock = setInterval(() => this.#sendStatus(), CLOCK_MS);
 
     // An application that has not opened has nothing to close.
     const abort = () => void (this.pendingCalls[0]?.method === 'open' ? this.kill() : this.close());
@@ -336,6 +338,9 @@ class AppConnection {
   call<Value>(call: Call, chargeTime?: ChargeTime, onSent?: () => void): Promise<Value> {
     return new Promise((resolve, reject) => {
       if (this.#failure !== null || this.#isClosing) return reject(this.#failure ?? new AppError('app-failed', CLOSED));
+
+      // [DRV-35] The application must have closed its ports before it gets a block of a permissioned epoch.
+      if (!this.#isPermissioned && this.#options.isPermissioned?.()) this.#sendStatus();
 
       const sentAt = performance.now();
       const done = (value: unknown, micros: number) => {
@@ -382,6 +387,14 @@ class AppConnection {
       this.#isSubmitting = false;
       this.#notifyApp({ submitted });
     });
+  }
+
+  #sendStatus(): void {
+    const { submit, quorumTime, whyNotReady, isPermissioned } = this.#options;
+    this.#isPermissioned ||= isPermissioned?.() ?? false;
+    const time = quorumTime?.() ?? null;
+    if (submit || time !== null)
+      this.#notifyApp({ quorumTime: time, notReady: whyNotReady?.() ?? null, isPermissioned: this.#isPermissioned });
   }
 
   #notifyApp(message: Exclude<ToApp, Call>): void {

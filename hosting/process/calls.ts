@@ -52,9 +52,16 @@ export type Return =
 
 /** The fate of the first `count` transactions of a `submit`. The application's process sends the others again. */
 export type Submitted = { readonly count: number } & ({ readonly height: number } | { readonly refused: string });
-/** The answer to `submit` and a reading of the quorum's clock are no calls, and wait for none. */
-export type ToApp =
-  Call | { readonly submitted: Submitted } | { readonly quorumTime: number | null; readonly notReady: string | null };
+
+interface NodeStatus {
+  readonly quorumTime: number | null;
+  readonly notReady: string | null;
+  /** True if the chain has ever had issuers. A node that does not say so counts as permissioned. */
+  readonly isPermissioned?: boolean;
+}
+
+/** The answer to `submit` and the node's status are no calls, and wait for none. */
+export type ToApp = Call | { readonly submitted: Submitted } | NodeStatus;
 
 /** Returns one buffer with each transaction after its length. Serializing many small buffers is much slower. */
 export function packTransactions(transactions: readonly Bytes[]): Bytes {

@@ -62,6 +62,9 @@ let nodeStatus: { readonly notReady: string | null; readonly at: number } = { no
 /** A node that has sent no status for this long is frozen. */
 const SILENT_MS = 5_000;
 const whyNotReady = () => nodeStatus.notReady ?? (performance.now() - nodeStatus.at > SILENT_MS ? 'node-silent' : null);
+/** Null from the moment at which the chain is permissioned. */
+let permissionListeners: (() => void)[] | null = [];
+const onPermissioned = (listener: () => void) => void (permissionListeners?.push(listener) ?? listener());
 let restoring: { readonly chunks: PassThrough; readonly done: Promise<Position> } | undefined;
 
 function assertContract(condition: unknown, rule: string): asserts condition {
@@ -116,9 +119,8 @@ async function openApp({ module, chain, pinned, options, maySubmit }: CallOf<'op
 
   const { start, fail } = programs;
   const time = () => (aheadMs === null ? null : Math.floor(performance.now() + aheadMs));
-  const node = maySubmit
-    ? { submit: ownTransactions.submit, tick: ownTransactions.tick, lowest: () => lowest, time, whyNotReady }
-    : undefined;
+  const { submit, tick } = ownTransactions;
+  const node = maySubmit ? { submit, tick, lowest: () => lowest, time, whyNotReady, onPermissioned } : undefined;
   const opened = await app.open({
     settings: '{}',
     ...chain,
@@ -341,6 +343,10 @@ readFrames(channel, CALL_JSON_MAX, (message) => {
   if ('quorumTime' in call) {
     if (call.quorumTime !== null) aheadMs = call.quorumTime - performance.now();
     nodeStatus = { notReady: call.notReady, at: performance.now() };
+    if (call.isPermissioned === false) return;
+
+    for (const listener of permissionListeners ?? []) listener();
+    permissionListeners = null;
     return;
   }
 

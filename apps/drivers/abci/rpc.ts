@@ -1,7 +1,7 @@
 // The part of CometBFT's RPC that clients such as cosmjs need to send and to query: JSON-RPC by POST, and the same
 // methods by GET. Submissions go to mempool.ts, queries to the program, and blocks and results come from results.ts.
 // synod has no validators in CometBFT's sense, so their fields are placeholders, and CometBFT's light client cannot
-// work. Anybody may call this port, so requests, batches, pages and connections all have limits.
+// work. No caller is trusted, so requests, batches, pages and connections all have limits.
 
 import type { IncomingMessage, Server } from 'node:http';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -258,9 +258,9 @@ async function handleCalls(calls: unknown, parts: UserParts): Promise<string> {
 }
 
 /** The program answers one call at a time, so connections take turns, and a user who has left loses its turn. */
-export function serveRpc(options: LocalOptions, parts: RpcParts): Promise<Server> {
+export async function serveRpc(options: LocalOptions, parts: RpcParts): Promise<Server> {
   const runSerially = createSerialQueue();
-  return serveUsers(options, parts.node, (socket) => {
+  const { server } = await serveUsers(options, parts.node, (socket) => {
     const allowance = new ConnectionWorkLimit();
     let room: Promise<void> | undefined;
 
@@ -294,4 +294,5 @@ export function serveRpc(options: LocalOptions, parts: RpcParts): Promise<Server
       response.setHeader('content-type', 'application/json').end(text);
     };
   });
+  return server;
 }

@@ -11,6 +11,7 @@
 //     call at a time, since nobody pays for those. geth ends no call whose user has left, so a trace's time is capped.
 //
 // shared/pages.ts refuses foreign host names, and pages of other sites. geth's flags can allow further origins.
+// shared/secrets.ts refuses callers without a secret.
 
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
@@ -19,6 +20,7 @@ import { createWebSocketStream, type VerifyClientCallbackAsync, type WebSocket, 
 import { type LocalOptions, SitePolicy } from '../../../hosting/contract/driver.ts';
 import type { AppNode } from '../../ledger/index.ts';
 import { checkPage } from '../shared/pages.ts';
+import { SECRET_CHALLENGE } from '../shared/secrets.ts';
 import { ConnectionWorkLimit, createSerialQueue, isReplaying, REPLAYING, serveUsers } from '../shared/users.ts';
 import type { Ipc } from './geth.ts';
 import { errorTail, GethError, type GethProcess, gethFlagValue, isArchive, toHexQuantity } from './geth.ts';
@@ -81,7 +83,7 @@ function isListedOrigin(options: LocalOptions, flag: 'http.corsdomain' | 'ws.ori
 /** @throws the system's error if the port is taken */
 export async function serveEvmRpc(parts: FrontParts): Promise<Server> {
   const { options, node } = parts;
-  const server = await serveUsers(
+  const { server, gate } = await serveUsers(
     options,
     node,
     (socket) => new Session(parts, socket).serveHttp,
@@ -91,7 +93,11 @@ export async function serveEvmRpc(parts: FrontParts): Promise<Server> {
   const policy = new SitePolicy(options.host, options.names);
   const verifyClient: VerifyClientCallbackAsync = ({ req }, done) => {
     const refusal = checkPage(policy, req.headers, (origin) => isListedOrigin(options, 'ws.origins', origin));
-    done(refusal === null, refusal?.status, refusal?.text);
+    if (refusal !== null) return done(false, refusal.status, refusal.text);
+
+    const missingSecret = gate.admit(req);
+    if (missingSecret !== null) return done(false, 401, missingSecret, SECRET_CHALLENGE);
+    done(true);
   };
   new WebSocketServer({ server, maxPayload: LIMITS.bytes, verifyClient })
     .on('connection', (web, { socket }) => new Session(parts, socket).serveWebSocket(web).catch(() => web.terminate()))

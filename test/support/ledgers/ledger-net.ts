@@ -25,7 +25,7 @@ const KINDS = ['replica', 'supervisor', 'driver', 'program'] as const;
 export interface LedgerPlan {
   readonly app: 'evm' | 'abci';
   readonly settings: object;
-  /** The local options, without `--rpc`. */
+  /** The local options, without `--rpc` and `--rpc-open`. */
   readonly options: readonly string[];
 }
 
@@ -118,7 +118,7 @@ export class LedgerNet extends EpochNet {
     const { app, options } = this.#plan;
     const isGone = (each?: Program) => each?.isRunning !== true;
     const serve = ['app', 'serve', app, '--state', `${name}.state`, '--socket', `${name}.sock`, '--'];
-    const rpc = ['--rpc', this.rpc(name).slice('http://'.length)];
+    const rpc = ['--rpc', this.rpc(name).slice('http://'.length), '--rpc-open'];
     // A killed driver leaves its temporary folder behind.
     const position = { cwd: this.dir, env: { TMPDIR: this.dir } };
     if (isGone(this.supervisors.get(name)))
