@@ -11,11 +11,14 @@ observe: false
 # With a ConfigMap whose key `genesis.json` is the genesis document, the node is an observer, and makes its own files.
 observer:
   genesisConfigMap: ""
+  # True: a new observer may go without `tlsSecret`, so its tokens cross the cluster's network in plain text.
+  allowHttp: false
+  # True: a new observer may go without `passphraseSecret`, so its volume and its backups hold a plain key.
+  unencrypted: false
   # Further options of `synod observe`, word by word.
   options: []
 # A Secret of the type kubernetes.io/tls, for the HTTP API. The node sees it in /etc/synod-tls, and follows renewals.
 # An observer uses it by itself. A member's config must name the files in `http.tls`.
-# Without this Secret, an observer gets --allow-http, and its tokens cross the cluster's network in plain text.
 tlsSecret: ""
 # A Secret whose key `passphrase` opens the node's keys. Empty if they are not encrypted.
 passphraseSecret: ""
@@ -68,6 +71,8 @@ app:
   module: ""
   # Its local options, word by word.
   options: []
+  # For `evm` and `abci`: a Secret whose key `secret` has the secrets of the RPC, which a permissioned chain needs.
+  rpcSecret: ""
   # An image that adds the module to the node's image. Default: the node's image.
   image: ""
   env: []

@@ -42,6 +42,7 @@ spec:
       {{- if and $observer.genesisConfigMap (not .Values.maintenance) }}
       {{- $service := printf "%s-http" .Release.Name }}
       # Makes the observer's files on an empty volume. Later it only saves changed options in the config.
+      # The command refuses a new unencrypted key or plain HTTP. The chart cannot, because it does not see the volume.
       initContainers:
         - name: observer
           image: {{ $image | quote }}
@@ -59,11 +60,16 @@ spec:
             - --host-name={{ $service }}.{{ $.Release.Namespace }}{{ . }}
             {{- end }}
             - '--set=http.roles.metrics={"access":"open","port":{{ .Values.ports.metrics }},"tls":false}'
-            - {{ if .Values.passphraseSecret }}--passphrase-file=/etc/synod/passphrase{{ else }}--unencrypted{{ end }}
+            {{- if .Values.passphraseSecret }}
+            - --passphrase-file=/etc/synod/passphrase
+            {{- else if $observer.unencrypted }}
+            - --unencrypted
+            {{- end }}
             {{- if .Values.tlsSecret }}
             - --tls-cert=/etc/synod-tls/tls.crt
             - --tls-key=/etc/synod-tls/tls.key
-            {{- else }}
+            {{- end }}
+            {{- if $observer.allowHttp }}
             - --allow-http
             {{- end }}
             {{- range $observer.options }}
@@ -112,7 +118,7 @@ spec:
           readinessProbe: { exec: { command: [synod, node, probe, --ready] }, periodSeconds: 10, timeoutSeconds: 20 }
           {{- end }}
         {{- if and .Values.backup.claim (not .Values.maintenance) }}
-        # A CronJob could not mount the node's volume. The age of the newest backup decides, so a restart delays none.
+        # A CronJob could not mount the node's volume. The node's own last backup decides, so a restart delays none.
         - name: backup
           image: {{ $image | quote }}
           securityContext: {{- include "synod.rights" 10001 | nindent 12 }}
@@ -123,9 +129,8 @@ spec:
             - |
               trap "exit 0" TERM
               while sleep 20 & wait; do
-                [ -z "$(find /var/backups/synod -maxdepth 2 -path '*/backup-*/config.json' -mmin -{{ .Values.backup.everyMinutes }})" ] || continue
                 synod node probe || continue
-                nice synod backup --out /var/backups/synod --keep {{ .Values.backup.keep }} --check || sleep 300 &
+                nice synod backup --if-older-than {{ int .Values.backup.everyMinutes }}m --out /var/backups/synod --keep {{ .Values.backup.keep }} --check || sleep 300 &
               done
           volumeMounts:
             - { name: node, mountPath: /var/lib/synod }
@@ -134,6 +139,7 @@ spec:
             - { name: socket, mountPath: /run/synod-app }
         {{- end }}
         {{- if $app.module }}
+        {{- $secret := ternary (list "--rpc-secret-file=/etc/synod-rpc/secret") (list) (not (empty $app.rpcSecret)) }}
         # The application sees neither the node's volume, nor its Secret, nor its processes.
         - name: app
           image: {{ $app.image | default $image | quote }}
@@ -141,11 +147,14 @@ spec:
           resources: {{ toJson $app.resources }}
           env: {{ toJson $app.env }}
           workingDir: /var/lib/synod-app
-          args: {{ concat (list "app" "serve" $app.module "--state=/var/lib/synod-app" "--socket=/run/synod-app/app.sock" "--") $app.options | toJson }}
+          args: {{ concat (list "app" "serve" $app.module "--state=/var/lib/synod-app" "--socket=/run/synod-app/app.sock" "--") $secret $app.options | toJson }}
           volumeMounts:
             - { name: app, mountPath: /var/lib/synod-app }
             - { name: app-tmp, mountPath: /tmp }
             - { name: socket, mountPath: /run/synod-app }
+            {{- if $app.rpcSecret }}
+            - { name: rpc, mountPath: /etc/synod-rpc, readOnly: true }
+            {{- end }}
         {{- end }}
       volumes:
         - { name: node-tmp, emptyDir: {} }
@@ -157,6 +166,9 @@ spec:
         {{- with .Values.tlsSecret }}
         # A member must vote also while its certificate is missing.
         - { name: tls, secret: { secretName: {{ . | quote }}, defaultMode: 288, optional: true } }
+        {{- end }}
+        {{- with $app.rpcSecret }}
+        - { name: rpc, secret: { secretName: {{ . | quote }}, defaultMode: 288 } }
         {{- end }}
         {{- with $observer.genesisConfigMap }}
         - { name: genesis, configMap: { name: {{ . | quote }} } }

@@ -96,10 +96,6 @@ t.test('Helm accepts the chart, and refuses wrong values by name', { skip: noHel
   await t.rejects(run('helm', 'template', 'north', chart), { code: 1, stderr: /image: name the image/ });
   await t.rejects(podOf('replicas=2'), { code: 1, stderr: /replicas/ });
   t.match((await podOf('observe=true')).containers, { length: 1, 0: { args: ['start', 'config.json', '--observe'] } });
-
-  const allowsHttp = async (values: string) => (await podOf(values)).initContainers[0].args.includes('--allow-http');
-  t.ok(await allowsHttp('observer.genesisConfigMap=genesis'));
-  t.notOk(await allowsHttp('observer.genesisConfigMap=genesis,tlsSecret=tls'));
 });
 
 t.test(
