@@ -44,6 +44,7 @@ t.test('[HEAL-3] the executor waits for a damaged block, and keeps a state that 
     replica: {
       log,
       genesis,
+      document: {},
       crypto: native,
       quorumTime: () => null,
       head: () => ({ height: log.head, hash }),
