@@ -5,6 +5,8 @@
 //
 // A caller must decide what to do next, so causes with different remedies never share a code.
 
+import { hideUrlPasswords } from '../crypto/url-passwords.ts';
+
 export const clientErrors = {
   retry: {
     'node-unreachable': 'no node answers at this address; try again, or use another node',
@@ -139,8 +141,13 @@ const ACTIONS = Object.keys(clientErrors) as ErrorAction[];
 /** Codes never change their meaning; new ones may be added. */
 export type ClientErrorCode = { [Action in ErrorAction]: keyof (typeof clientErrors)[Action] }[ErrorAction];
 
-/** Plain values only, so that an error can be logged as JSON. */
+/** Plain values only, so that an error can be logged as JSON. No URL in them has its password. */
 export type ErrorDetails = Readonly<Record<string, string | number | readonly string[]>>;
+
+function withoutPasswords(detail: ErrorDetails[string]): ErrorDetails[string] {
+  if (typeof detail === 'string') return hideUrlPasswords(detail);
+  return Array.isArray(detail) ? detail.map(hideUrlPasswords) : detail;
+}
 
 /**
  * The error of this SDK. `action` says what to do, and `code` says why; docs/reference/errors.md explains each code.
@@ -166,7 +173,8 @@ export class ClientError extends Error {
   readonly action: ErrorAction;
   readonly details: ErrorDetails;
 
-  constructor(code: ClientErrorCode, details: ErrorDetails = {}) {
+  constructor(code: ClientErrorCode, given: ErrorDetails = {}) {
+    const details = Object.fromEntries(Object.entries(given).map(([key, value]) => [key, withoutPasswords(value)]));
     const facts = Object.entries(details).map(([key, value]) => `${key}: ${String(value)}`);
     const action = ACTIONS.find((each) => code in clientErrors[each])!; // the type of `code` comes from this table
     const sentences: Readonly<Record<string, string>> = clientErrors[action];

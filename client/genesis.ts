@@ -9,6 +9,7 @@ import { asHash } from '../protocol/base/types.ts';
 import { type Genesis, parseGenesis } from '../protocol/chain/genesis.ts';
 import { EpochChain, type ProvenTransaction, verifyTransactionReceipt } from '../protocol/verify/verify.ts';
 import { ClientError, refuseUnknownOptions } from './errors.ts';
+import { takeByteList, takeGenesis } from './take-bytes.ts';
 
 /** [REC-23] Returns the genesis with these recovery hashes added. */
 export function withAcceptedRecoveries(genesis: Genesis, recoveries: readonly string[] = []): Genesis {
@@ -20,11 +21,8 @@ export function withAcceptedRecoveries(genesis: Genesis, recoveries: readonly st
 }
 
 /** Returns the parsed genesis document. @throws ClientError `genesis-invalid` or `genesis-older`. */
-export function readGenesis(crypto: Crypto, document: Bytes): Genesis {
-  if (!ArrayBuffer.isView(document))
-    throw new ClientError('genesis-invalid', {
-      problem: 'give the bytes of the file, not its text or its parsed JSON',
-    });
+export function readGenesis(crypto: Crypto, given: Bytes): Genesis {
+  const document = takeGenesis(given);
   const genesis = parseGenesis(crypto, document, new TextDecoder().decode(document));
   if ('refused' in genesis) throw new ClientError(genesis.refused, { field: genesis.field, problem: genesis.problem });
   return genesis;
@@ -54,8 +52,8 @@ export function addEpochProofsInOrder(epochs: EpochChain, proofs: readonly Bytes
 export const chainIdOf = (genesisBytes: Bytes): Bytes => readGenesis(native, genesisBytes).chainId;
 
 /**
- * Verifies a receipt offline, and returns what it proves. It throws for a bad receipt, so that no caller can overlook a
- * refusal.
+ * On success, this chain has ordered the returned transaction at the returned position. The check needs no network.
+ * It throws for a bad receipt, so that no caller can overlook a refusal.
  *
  * @param text the receipt as JSON, from `JSON.stringify(receipt)` or from the HTTP API
  * @param options.recoveries hashes, in hex, of the recoveries that the verifier accepts. If it lacks the proof of
@@ -80,7 +78,7 @@ export function verifyReceipt(
     known instanceof EpochChain ? known.accepting(genesis.recoveries) : new EpochChain({ genesis, crypto: native });
   if (
     !equalBytes(epochs.last.chainId, genesis.chainId) ||
-    addEpochProofsInOrder(epochs, known instanceof EpochChain ? [] : known)
+    addEpochProofsInOrder(epochs, known instanceof EpochChain ? [] : takeByteList(known, 'epochs'))
   )
     throw new ClientError('option-invalid', { option: 'epochs' });
 

@@ -9,6 +9,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { Command } from 'commander';
 import { equalBytes } from '../../crypto/bytes.ts';
+import { hidePasswordOf } from '../../crypto/url-passwords.ts';
 import { hasEverHadIssuers } from '../../daemon/access/access.ts';
 import { withLastStartedApp } from '../../daemon/access/local-credentials.ts';
 import { DURABLE_FILE } from '../../daemon/config.ts';
@@ -130,7 +131,7 @@ async function prepareStateSource(files: NodeFiles, own: LogStore | null, option
     const state = await requestSnapshotOffer(peers, node, log, log.head)
       .then(({ height }) => requireConfirmedState(peers, height))
       .catch((error) => printNotice(`${node.url}: ${errorMessageOf(error)}`));
-    if (state) return `a snapshot of another node, such as ${node.url}`;
+    if (state) return `a snapshot of another node, such as ${hidePasswordOf(node.url)}`;
   }
 
   const lack = own === null ? 'this node has no log' : `this log begins at block ${first}`;

@@ -22,6 +22,7 @@ import { LeadingProofs } from '../../client/proofs/file-proofs.ts';
 import { describeOffence } from '../../client/proofs/offences.ts';
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { hidePasswordOf } from '../../crypto/url-passwords.ts';
 import { REPORTED_EVIDENCE_BYTES_MAX } from '../../daemon/inspect/reports/self-report.ts';
 import { collectEvidenceFile, EVIDENCE_LIMITS } from '../../daemon/replica/evidence-store.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -151,7 +152,7 @@ async function fetchNetworkEvidence(options: Options): Promise<CollectedEvidence
   const sources: SourceRecords[] = [];
   const unknown = replicas.filter(({ name }) => !endpoints.some((endpoint) => endpoint.name === name));
   for (const { name: known, api } of [...endpoints, ...unknown.map(({ name }) => ({ name, api: null }))]) {
-    const name = known ?? `${api?.url}`;
+    const name = known ?? hidePasswordOf(`${api?.url}`);
     const answering = api === null || known === null ? undefined : await fetchStatus(api, options.timeout);
     if (answering && answering.node.name !== known) {
       printNotice(`${name}: another replica answers at ${api?.url}; run this with --offline on its host`);

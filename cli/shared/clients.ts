@@ -10,6 +10,7 @@ import { FIRST_ANSWER_MS } from '../../client/net/dial-times.ts';
 import { explainMissingRecovery, learnNamedRecoveries } from '../../client/net/named-recoveries.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { native } from '../../crypto/native.ts';
+import { hidePasswordOf } from '../../crypto/url-passwords.ts';
 import { hasEverHadIssuers } from '../../daemon/access/access.ts';
 import { readOwnReaderKey } from '../../daemon/access/local-credentials.ts';
 import { passphraseSource } from '../../daemon/config.ts';
@@ -50,7 +51,7 @@ export async function openClient({ network, key, options, observers, signal }: C
     genesis: network.genesis,
     epochs,
     signal,
-    sources: observers?.map((url) => ({ name: url, url })) ?? [],
+    sources: observers?.map((url) => ({ name: hidePasswordOf(url), url })) ?? [],
     replicas: members.flatMap((member) => {
       const url = resolveMemberUrl(member, network.replicas, epochs);
       return url === undefined ? [] : [{ name: member.name, url }];

@@ -16,6 +16,7 @@ import { CommanderError } from 'commander';
 import { ClientError, type ClientErrorCode } from '../../client/errors.ts';
 import { SAME_GENESIS_BYTES } from '../../client/proofs/not-proved.ts';
 import { escapeControls } from '../../crypto/exact-text.ts';
+import { hidePasswordOf, hideUrlPasswords } from '../../crypto/url-passwords.ts';
 import type { ConfigProblem } from '../../daemon/config.ts';
 import { TlsFileError } from '../../daemon/http/key-pair.ts';
 import { FROM_BACKUP } from '../../daemon/inspect/why/damage.ts';
@@ -447,7 +448,8 @@ const clientAdvice: Readonly<Partial<Record<ClientErrorCode, string>>> = {
 };
 
 /** A message may quote a file or a peer, so only this function decides where a line ends. */
-const joinLines = (lines: readonly string[]): string => lines.map((line) => `${escapeControls(line)}\n`).join('');
+const joinLines = (lines: readonly string[]): string =>
+  lines.map((line) => `${escapeControls(hideUrlPasswords(line))}\n`).join('');
 
 /** Prints an error with its code and its remedy to standard error. Returns the exit code for that error. */
 export function printError(error: unknown): number {
@@ -466,7 +468,10 @@ export interface ExplainedError {
   readonly exit: number;
 }
 
-function formatError(sentence: string, code: string, exit: number, advice: Remedy = ''): ExplainedError {
+function formatError(given: string, code: string, exit: number, advice: Remedy = ''): ExplainedError {
+  // A refused argument may be an address that is too malformed to be recognised as a URL.
+  const refused = exit === usage ? process.argv.slice(2) : [];
+  const sentence = hideUrlPasswords(refused.reduce((text, argument) => hidePasswordOf(argument, text), given));
   const remedy = [advice].flat().filter((line) => line !== '');
   const text = joinLines([`synod: ${sentence} [${code}]`, ...remedy.map((line) => `  ${line}`)]);
   return { code, sentence, remedy, text, exit };

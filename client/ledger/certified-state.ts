@@ -33,6 +33,7 @@ import { type CertifiedAnswer, savedAnswerSchema } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
 import { addEpochProofsInOrder, readGenesis } from '../genesis.ts';
 import { hexToBytes, tryParseJsonAs } from '../json.ts';
+import { takeByteList } from '../take-bytes.ts';
 import { filterValidStatements } from './state-statement.ts';
 
 export interface CertifiedState {
@@ -66,8 +67,17 @@ export interface KnownHistory {
   readonly recoveries?: readonly Bytes[];
 }
 
+/** Returns a caller's history with copies of its bytes. @throws ClientError `option-invalid` */
+export function takeKnownHistory({ epochs = [], recoveries = [] }: KnownHistory): Required<KnownHistory> {
+  return {
+    epochs: epochs instanceof EpochChain ? epochs : takeByteList(epochs, 'epochs'),
+    recoveries: takeByteList(recoveries, 'recoveries'),
+  };
+}
+
 /** Returns the epochs that a verifier knows before it has asked any node. */
-export function chainOf(document: Bytes, { epochs = [], recoveries = [] }: KnownHistory): EpochChain {
+export function chainOf(document: Bytes, known: KnownHistory): EpochChain {
+  const { epochs, recoveries } = takeKnownHistory(known);
   const genesis = readGenesis(native, document);
   if (epochs instanceof EpochChain) {
     if (!equalBytes(epochs.last.chainId, genesis.chainId))
@@ -81,7 +91,7 @@ export function chainOf(document: Bytes, { epochs = [], recoveries = [] }: Known
 }
 
 /**
- * [APP-6] Verifies the text from {@link certifiedQuery} offline, and returns the state that a quorum has signed.
+ * On success, a quorum has signed the returned state [APP-6]. The text is that of {@link certifiedQuery}.
  * The value in the result is still unverified: check its proof against `hash`. Believe nothing else in the text.
  *
  * @throws {@link ClientError} `state-uncertified` if the text is malformed, or no quorum of a known epoch has signed

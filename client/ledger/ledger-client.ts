@@ -90,8 +90,6 @@ const readOwnTransaction: TransactionReader = (transaction) => parseSignedTransa
  * ```
  */
 export class LedgerClient<L = unknown> {
-  /** Users sign for this chain. */
-  readonly chainId: Bytes;
   /** The epochs that this client knows. Give `epochs.proofs` to the next client, so that old keys cannot deceive it. */
   readonly epochs: EpochChain;
   /** The highest height that was proved so far. No later answer is older. */
@@ -124,9 +122,13 @@ export class LedgerClient<L = unknown> {
     this.#nodes = new NodeList(nodes, timeoutMs);
 
     this.epochs = chainOf(request.genesis, request);
-    this.chainId = this.epochs.last.chainId;
     this.#reader = request.read;
     this.#submissions = new SubmissionBatcher(this.epochs);
+  }
+
+  /** Users sign for this chain. */
+  get chainId(): Bytes {
+    return new Uint8Array(this.epochs.last.chainId);
   }
 
   /**

@@ -22,12 +22,15 @@ import {
   type CertifiedState,
   chainOf,
   type KnownHistory,
+  takeKnownHistory,
   throwIfEpochsRefused,
   verifyState,
 } from '../ledger/certified-state.ts';
 import { readTransaction } from '../ledger/fate.ts';
 import { extractProvenFate } from '../ledger/proven-fate.ts';
 import { extractProvenOutcomes } from '../ledger/proven-outcome.ts';
+import { takeGenesis } from '../take-bytes.ts';
+import { withTakenKey } from '../take-key.ts';
 import { submissionSchema, verifyProof } from './verify-proof.ts';
 
 export interface RenewRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'check' | 'urls'> {
@@ -38,8 +41,8 @@ export interface RenewRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'ch
 }
 
 /**
- * Returns a proof of the same fact whose signatures count in the present epoch, as JSON text. Use it after the error
- * `proof-outdated`, or for a receipt whose certificate is spoiled.
+ * On success, the returned JSON text proves the same fact, and its signatures count in the present epoch. Use it after
+ * the error `proof-outdated`, or for a receipt whose certificate is spoiled.
  * It takes receipts, submissions, and certified answers of every kind.
  *
  * @throws {@link ClientError} `proof-changed` if the network now proves another outcome, value or list.
@@ -59,12 +62,22 @@ export interface RenewRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'ch
  * ```
  */
 export async function renewProof(text: string, request: RenewRequest): Promise<string> {
+  const urls = (request.urls ?? []).map((node) => (typeof node === 'string' ? node : withTakenKey(node)));
+  return await renewFile(text, {
+    ...request,
+    ...takeKnownHistory(request),
+    genesis: takeGenesis(request.genesis),
+    urls,
+  });
+}
+
+async function renewFile(text: string, request: RenewRequest): Promise<string> {
   const answer = tryParseJsonAs(savedAnswerSchema, text);
   if (answer !== null) return renewAnswer(text, answer, request);
 
   const submission = tryParseJsonAs(submissionSchema, text);
   if (submission !== null) {
-    const renew = async (part: unknown) => JSON.parse(await renewProof(JSON.stringify(part), request));
+    const renew = async (part: unknown) => JSON.parse(await renewFile(JSON.stringify(part), request));
     const receipts = await Promise.all(submission.receipts.map(renew));
     return JSON.stringify({ ...submission, receipts, outcomes: await Promise.all(submission.outcomes.map(renew)) });
   }

@@ -34,6 +34,7 @@ import { hexToBytes } from '../json.ts';
 import { chainOf, type KnownHistory, missingRecoveriesField, throwIfEpochsRefused } from '../ledger/certified-state.ts';
 import { hashOfTransaction } from '../ledger/proven-outcome.ts';
 import { readAllUpTo, type SizeLimit } from '../read-whole.ts';
+import { NotBytes, takeByteList, takeFile, takeGenesis } from '../take-bytes.ts';
 import { answerVerifiers } from './answer-kinds.ts';
 import { type Chunks, isChainFile } from './chain-file.ts';
 import { EVIDENCE_FILE_BYTES_MAX, isEvidenceFile } from './evidence-file.ts';
@@ -80,8 +81,8 @@ const proofSchema = z.discriminatedUnion('kind', [
 type FileVerifier = Verifier & { readonly document: Bytes; readonly recoveries: readonly Bytes[] };
 
 /**
- * Verifies a proof of any kind offline, and returns what it proves. Compare the result with what you expect: a valid
- * proof may be about another transaction or key, or of another `kind`.
+ * On success, the returned facts hold in this chain. The check needs no network. Compare the result with what you
+ * expect: a valid proof may be about another transaction or key, or of another `kind`.
  *
  * @param file the proof as text, as bytes, or as a stream of bytes. Only a chain file is never held in memory whole.
  * @param genesis the genesis document, from a source that you trust
@@ -113,19 +114,17 @@ export async function verifyProof(
   const verifier = {
     genesis: readGenesis(native, genesis),
     epochs: chainOf(genesis, known),
-    document: genesis,
-    recoveries,
+    document: takeGenesis(genesis),
+    recoveries: takeByteList(recoveries, 'recoveries'),
     expected: transaction === undefined ? undefined : toHex(hashOfTransaction(transaction)),
   };
 
-  const bytes = typeof file === 'string' ? new TextEncoder().encode(file) : file;
-  const { text, fields } = await verifyByKind(Symbol.asyncIterator in bytes ? bytes : [bytes], verifier).catch(
-    (error) => {
-      const isOfAnswer = error instanceof ClientError && error.code !== 'proof-invalid' && error.code !== 'evm-missing';
-      if (isOfAnswer) throw invalidProofError(error.code, String(error.details.because ?? ''));
-      return rethrowOverflowAsMalformed(error);
-    },
-  );
+  const { text, fields } = await verifyByKind(takeFile(file), verifier).catch((error) => {
+    if (error instanceof NotBytes) throw error;
+    const isOfAnswer = error instanceof ClientError && error.code !== 'proof-invalid' && error.code !== 'evm-missing';
+    if (isOfAnswer) throw invalidProofError(error.code, String(error.details.because ?? ''));
+    return rethrowOverflowAsMalformed(error);
+  });
 
   if (!concernsTransaction(fields, verifier.expected)) throw invalidProofError('transaction-other');
 

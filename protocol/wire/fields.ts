@@ -4,7 +4,7 @@
 // no check after each field, looks like the table in docs/reference/wire.md, and never throws. In return, the caller
 // must look at `problem` before it uses the result. `decodeFields` of table.ts does that.
 
-import type { Bytes } from '../../crypto/bytes.ts';
+import { type Bytes, isBytes } from '../../crypto/bytes.ts';
 import type { WireValue } from '../base/msgpack.ts';
 import {
   asEpoch,
@@ -96,7 +96,7 @@ export class Fields {
   /** Returns a view into the payload. Copy it to keep it. */
   bytes(name: string, min: number, max: number): Bytes {
     const value = this.#readNextValue();
-    if (!(value instanceof Uint8Array)) return this.#recordProblem('payload-malformed', name, zeros);
+    if (!isBytes(value)) return this.#recordProblem('payload-malformed', name, zeros);
     return value.length < min || value.length > max ? this.#recordProblem('field-out-of-range', name, zeros) : value;
   }
 
@@ -118,7 +118,7 @@ export class Fields {
 
   /** True if the next value is bytes: some fields may be of two types. Reads nothing. */
   isBytes(): boolean {
-    return this.#values[this.#at] instanceof Uint8Array;
+    return isBytes(this.#values[this.#at]);
   }
 
   /** Returns null for nil. Otherwise calls `read` for the next value. */

@@ -18,7 +18,7 @@
 //   - Under TLS it also covers the connection's exporter, between replicas and for a client that asks for that. A man
 //     in the middle has two TLS connections with different exporters, so a relayed auth does not match.
 
-import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, concat, equalBytes, isBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { domainTag, LayoutWriter } from '../base/layout.ts';
 import { decodeMsgpack, encodeMsgpack } from '../base/msgpack.ts';
@@ -152,7 +152,7 @@ function readHello(value: Parameters<typeof Fields.of>[0], problem: FirstError):
   // The ninth field is a client's binding, or a member's epoch hash.
   const [ninth, passes] = Array.isArray(value) ? value.slice(HELLO_FIELDS) : [];
   const boundTo = (['session', 'tls'] as const).find((each) => numberOfBinding[each] === ninth);
-  const isEpochHash = ninth instanceof Uint8Array && ninth.length === 32;
+  const isEpochHash = isBytes(ninth) && ninth.length === 32;
 
   return {
     kind: 'hello',
@@ -163,7 +163,7 @@ function readHello(value: Parameters<typeof Fields.of>[0], problem: FirstError):
     build: { wireMin, wireMax: f.uint('wireMax'), rules: f.uint('rules'), version: f.text('version', VERSION_PATTERN) },
     ...(isEpochHash && { epochHash: asHash(new Uint8Array(ninth)) }),
     ...(boundTo && { boundTo }),
-    ...(boundTo && passes instanceof Uint8Array && { passes: new Uint8Array(passes) }),
+    ...(boundTo && isBytes(passes) && { passes: new Uint8Array(passes) }),
   };
 }
 
