@@ -18,6 +18,7 @@ t.setTimeout(0);
 
 const PASSPHRASE = 'unused, because the lesson has no encrypted key';
 const EXAMPLE_FILES = [
+  'python/inputs.py',
   'python/ledger.py',
   'python/nodes.py',
   'python/production.py',

@@ -7,18 +7,43 @@
 // genesis file, so equal hashes show that no byte and no storage slot is lost.
 
 import { createHash } from 'node:crypto';
+import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
+import http from 'node:http';
+import https from 'node:https';
+import { json } from 'node:stream/consumers';
 
 const USAGE = 'Usage: node carry.mjs alloc OLD_URL OUT, or: node carry.mjs compare OLD_URL NEW_URL';
 const NO_PREIMAGES = 'import the chain into a new folder with --cache.preimages, and start geth on that folder';
 /** The most that geth returns. */
 const PAGE = 256;
+const LOOPBACK = /^(localhost|\[::1\]|127\.\d+\.\d+\.\d+)$/;
+/** `fetch` and the global agents may use a proxy of the environment. */
+const clients = new Map(
+  Object.entries({ 'http:': http, 'https:': https }).map(([scheme, { request, Agent }]) => [
+    scheme,
+    { request, agent: new Agent({ keepAlive: true }) },
+  ]),
+);
 
+/** Calls geth, and follows no redirect. The URL may have a password, so an error names only its origin. */
 async function call(url, method, ...params) {
-  const body = JSON.stringify({ jsonrpc: '2.0', id: 1, method, params });
-  const answer = await fetch(url, { method: 'POST', headers: { 'content-type': 'application/json' }, body });
-  const { result, error } = await answer.json();
-  if (error !== undefined) throw new Error(`${url}: ${method}: ${error.message}`);
+  const target = URL.canParse(url) ? new URL(url) : null;
+  if (!clients.has(target?.protocol)) throw new Error('give each URL as http://HOST:PORT or https://HOST:PORT');
+  const { origin, protocol, hostname, username, password } = target;
+  const isReadable = (username || password) && protocol === 'http:' && !LOOPBACK.test(hostname);
+  if (isReadable) throw new Error(`${origin}: the network could read the password; use https://`);
+
+  const { request, agent } = clients.get(protocol);
+  const sent = request(target, { method: 'POST', headers: { 'content-type': 'application/json' }, agent });
+  const [answer] = await once(sent.end(JSON.stringify({ jsonrpc: '2.0', id: 1, method, params })), 'response');
+  if (answer.statusCode !== 200) {
+    answer.resume();
+    throw new Error(`${origin}: ${method}: status ${answer.statusCode}; give the address of the RPC itself`);
+  }
+
+  const { result, error } = await json(answer);
+  if (error !== undefined) throw new Error(`${origin}: ${method}: ${error.message}`);
   return result;
 }
 
@@ -68,7 +93,7 @@ async function compare(oldUrl, newUrl) {
 
 const [command, ...args] = process.argv.slice(2);
 const run = new Map(Object.entries({ alloc, compare })).get(command);
-if (run === undefined || args.length !== 2) {
+if (run === undefined || args.length !== 2 || (run === alloc && args[1].includes('://'))) {
   console.error(USAGE);
   process.exitCode = 2;
 } else {

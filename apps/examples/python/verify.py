@@ -310,7 +310,7 @@ class Chain:
         try:
             if data.startswith(tag('epochs')):
                 return self.add_epochs_file(data)
-            file = parse(data.decode('utf-8-sig').encode())
+            file = parse(data.decode('utf-16' if data[:2] in (b'\xff\xfe', b'\xfe\xff') else 'utf-8-sig').encode())
             need(file.get('kind') in FORMS, 'the file names no kind that this verifier knows')
             need_form(file, FORMS[file['kind']])
             checks = dict(receipt=self.receipt, block=self.block, submission=self.submission)

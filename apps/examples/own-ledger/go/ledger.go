@@ -5,7 +5,6 @@ package main
 //go:generate go tool oapi-codegen -package api -generate types,client -o api/client.go ../../../../docs/reference/openapi.json
 
 import (
-	"bufio"
 	"context"
 	"crypto/ed25519"
 	"database/sql"
@@ -70,11 +69,11 @@ func apply(tx *sql.Tx, data []byte) {
 }
 
 func run(nodes nodeList, path string) {
+	schema, accounts := readText("schema.sql"), readAccounts()
 	db := must(sql.Open("sqlite", path+"?_pragma=busy_timeout(5000)"))
-	must(db.Exec(string(must(os.ReadFile("schema.sql")))))
-	for line := range strings.Lines(string(must(os.ReadFile("accounts.txt")))) {
-		words := strings.Fields(line)
-		must(db.Exec("INSERT OR IGNORE INTO accounts VALUES (?, ?, ?)", words[0], words[1], words[2]))
+	must(db.Exec(schema))
+	for _, each := range accounts {
+		must(db.Exec("INSERT OR IGNORE INTO accounts VALUES (?, ?, ?)", each.name, each.key, each.balance))
 	}
 	for {
 		var position string
@@ -97,12 +96,12 @@ func run(nodes nodeList, path string) {
 
 func main() {
 	switch args := os.Args[1:]; {
-	case len(args) > 2 && args[0] == "run":
+	case len(args) > 2 && args[0] == "run" && !strings.Contains(args[len(args)-1], "://"):
 		run(connect(args[1:len(args)-1]), args[len(args)-1])
 	case len(args) > 1 && args[0] == "send":
 		nodes := connect(args[1:])
-		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
-			fmt.Println("ordered in block", submit(nodes, lines.Bytes()))
+		for line := range readTransactions {
+			fmt.Println("ordered in block", submit(nodes, []byte(line)))
 		}
 	default:
 		log.Fatal("usage: ledger run URL... DATABASE, or ledger send URL... < PAYMENTS")

@@ -2,20 +2,32 @@
 //
 // Each node has a goroutine, and the goroutines take turns at one queue of requests. So a silent node blocks only its
 // own goroutine.
+// A token reaches only its node: a request uses no proxy, follows no redirect, and needs TLS beyond loopback.
 
 package main
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"io"
 	"log"
 	"net/http"
 	"os"
+	"regexp"
+	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"ledger/api"
+)
+
+var (
+	urlPattern      = regexp.MustCompile(`^(?i)(https?)://([a-z0-9._-]+|\[[0-9a-f:.]+\])(?::([0-9]{1,5}))?(/[\w./~%-]*)?$`)
+	loopbackPattern = regexp.MustCompile(`^(?i)(localhost|\[::1\]|127(\.(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])){3})$`)
+	tokenPattern    = regexp.MustCompile(`^[!-~]*$`)
 )
 
 type request func(node *api.Client) (*http.Response, error)
@@ -33,20 +45,60 @@ type nodeList struct {
 }
 
 func connect(urls []string) nodeList {
+	token := strings.Trim(os.Getenv("SYNOD_TOKEN"), blanks)
+	if small := strings.ToLower(token); strings.HasPrefix(small, "synod_") {
+		token = small
+	}
+	addToken := api.WithRequestEditorFn(func(_ context.Context, request *http.Request) error {
+		if token != "" {
+			request.Header.Set("Authorization", "Bearer "+token)
+		}
+		return nil
+	})
+
 	nodes := nodeList{urls, make(chan *pendingCall)}
-	// A node answers within five seconds, if only with an empty page or an error.
-	timeout := api.WithHTTPClient(&http.Client{Timeout: 10 * time.Second})
 	for _, url := range urls {
-		go nodes.sendCalls(must(api.NewClient(url, timeout, api.WithRequestEditorFn(addToken))))
+		client := &http.Client{
+			Transport:     transportFor(url, token),
+			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
+			// A node answers within five seconds, if only with an empty page or an error.
+			Timeout: 10 * time.Second,
+		}
+		go nodes.sendCalls(must(api.NewClient(strings.TrimRight(url, "/"), api.WithHTTPClient(client), addToken)))
 	}
 	return nodes
 }
 
-func addToken(_ context.Context, request *http.Request) error {
-	if token := os.Getenv("SYNOD_TOKEN"); token != "" {
-		request.Header.Set("Authorization", "Bearer "+token)
+// transportFor refuses a URL at which the network could read the token. Unlike Go's default, the result has no proxy.
+func transportFor(url, token string) *http.Transport {
+	match := urlPattern.FindStringSubmatch(url)
+	if match == nil || must(strconv.Atoi("0"+match[3])) > 65535 {
+		// The message does not quote the URL, which may have a password.
+		refuse("give each URL as https://HOST:PORT, without a user or a password")
 	}
-	return nil
+	if !tokenPattern.MatchString(token) {
+		refuse("a token is one word in ASCII; give it without its URL")
+	}
+	if strings.EqualFold(match[1], "https") {
+		return &http.Transport{TLSClientConfig: &tls.Config{RootCAs: trustedCertificates()}}
+	}
+	if token != "" && !loopbackPattern.MatchString(match[2]) && os.Getenv("SYNOD_ALLOW_HTTP") != "1" {
+		refuse("%s: the network could read the token; use https://, or set SYNOD_ALLOW_HTTP=1", url)
+	}
+	return &http.Transport{}
+}
+
+// trustedCertificates returns the certificates in SSL_CERT_FILE, or else nil for those of the system.
+func trustedCertificates() *x509.CertPool {
+	path := os.Getenv("SSL_CERT_FILE")
+	if path == "" {
+		return nil
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM([]byte(readText(path))) {
+		refuse("%s: give certificates in PEM format", path)
+	}
+	return pool
 }
 
 // call reads the first 200 into answer. After each second without one, a further node gets the same request.
@@ -75,7 +127,7 @@ func (nodes nodeList) sendCalls(node *api.Client) {
 			continue
 		}
 		status, body := readAnswer(call.send(node))
-		if status == 200 && json.Valid(body) {
+		if status == 200 && isOfNode(body) {
 			if !call.isDone.Swap(true) {
 				call.answer <- body
 			}
@@ -107,11 +159,21 @@ func readAnswer(answer *http.Response, err error) (int, []byte) {
 	return answer.StatusCode, body
 }
 
+// isOfNode is true for a page of transactions, or for the answer to a submission. Another server may answer with 200 too.
+func isOfNode(body []byte) bool {
+	var answer struct {
+		Next         *string
+		Transactions []struct{}
+		Height       *int64
+	}
+	return json.Unmarshal(body, &answer) == nil && (answer.Next != nil && answer.Transactions != nil || answer.Height != nil)
+}
+
 // isFinal is true if a retry at the same node cannot help. Only the errors of a submission have the field `retryable`.
 func isFinal(status int, body []byte) bool {
 	var refusal api.Error
 	if json.Unmarshal(body, &refusal) == nil && refusal.Error.Retryable != nil {
 		return !*refusal.Error.Retryable
 	}
-	return status/100 == 4 && status != 408 && status != 429
+	return status >= 300 && status < 500 && status != 408 && status != 429
 }

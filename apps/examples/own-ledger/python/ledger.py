@@ -9,14 +9,14 @@ import base64
 import re
 import sqlite3
 import sys
-from pathlib import Path
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
+from inputs import PAYMENT, exit_on_bad_input, read_accounts, read_text, read_transactions
 from nodes import Nodes
 
-PAYMENT = re.compile(r'(([a-z]{1,32}) ([a-z0-9-]{1,64}) ([a-z]{1,32}) ([0-9]{1,9})) ([0-9a-f]{128})')
+SIGNED_PAYMENT = re.compile(f'({PAYMENT}) ([0-9a-f]{{128}})')
 
 
 def submit(nodes, data):
@@ -26,7 +26,7 @@ def submit(nodes, data):
 
 def apply(db, data, ledger='own-ledger'):
     """Applies a new payment, and returns its effect. Anybody can have any bytes ordered, so all other bytes are ignored."""
-    match = PAYMENT.fullmatch(data.decode('latin-1'))
+    match = SIGNED_PAYMENT.fullmatch(data.decode('latin-1'))
     if not match:
         return
     payment, signer, id, payee, amount, signature = match.groups()
@@ -50,11 +50,11 @@ def apply(db, data, ledger='own-ledger'):
 
 
 def open_database(path):
+    schema, accounts = read_text('schema.sql'), read_accounts()
     db = sqlite3.connect(path)
-    db.executescript(Path('schema.sql').read_text())
+    db.executescript(schema)
     with db:
-        for line in Path('accounts.txt').read_text().splitlines():
-            db.execute('INSERT OR IGNORE INTO accounts VALUES (?, ?, ?)', line.split())
+        db.executemany('INSERT OR IGNORE INTO accounts VALUES (?, ?, ?)', accounts)
     return db
 
 
@@ -72,12 +72,13 @@ def run(nodes, path):
 
 
 if __name__ == '__main__':
-    match sys.argv[1:]:
-        case ['run', *urls, path] if urls:
-            run(Nodes(urls), path)
-        case ['send', *urls] if urls:
-            nodes = Nodes(urls)
-            for line in sys.stdin:
-                print('ordered in block', submit(nodes, line.strip().encode()), flush=True)
-        case _:
-            sys.exit(__doc__)
+    with exit_on_bad_input():
+        match sys.argv[1:]:
+            case ['run', *urls, path] if urls and '://' not in path:
+                run(Nodes(urls), path)
+            case ['send', *urls] if urls:
+                nodes = Nodes(urls)
+                for line in read_transactions():
+                    print('ordered in block', submit(nodes, line.encode()), flush=True)
+            case _:
+                sys.exit(__doc__)

@@ -22,13 +22,15 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
+from inputs import KEY, BadInput, exit_on_bad_input, read_table, read_transactions
 from ledger import apply, open_database
-from nodes import Nodes
+from nodes import Nodes, check_url
 
 BATCH_SIZE = 250
 TRANSACTIONS_PER_HASH = 100
 SECONDS_BETWEEN_REPORTS = 5
-REPORT = re.compile(r'(hash:([a-z0-9.-]{1,99}) ([0-9]{1,18}) ([0-9a-f]{64})) ([0-9a-f]{128})')
+COPY = '[a-z0-9.-]{1,99}'
+REPORT = re.compile(f'(hash:({COPY}) ([0-9]{{1,18}}) ([0-9a-f]{{64}})) ([0-9a-f]{{128}})')
 TABLES = """
     CREATE TABLE IF NOT EXISTS positions (signer TEXT, id TEXT, position TEXT NOT NULL, PRIMARY KEY (signer, id));
     CREATE TABLE IF NOT EXISTS running AS SELECT 0 AS count, '' AS hash;
@@ -44,9 +46,12 @@ def ledger_of(copy):
 def connect(ledger):
     """Returns the nodes of the ledger's file. Each request reads its token anew, so a new token needs no restart."""
     def read_tokens():
-        return dict(line.split() for line in Path(f'{ledger}.token').read_text().splitlines() if line.strip())
+        rows = read_table(f'{ledger}.token', '([!-~]+) ([!-~]+)', 'a URL and a token')
+        if not rows:
+            raise BadInput(f'{ledger}.token: write a URL and a token')
+        return {check_url(url): token for url, token in rows}
 
-    return Nodes(read_tokens() or sys.exit(f'{ledger}.token is empty'), lambda url: read_tokens()[url])
+    return Nodes(read_tokens(), lambda url: read_tokens()[url])
 
 
 def submit(nodes, lines):
@@ -59,7 +64,7 @@ def submit(nodes, lines):
 
 def send(ledger):
     nodes = connect(ledger)
-    lines = filter(None, map(str.strip, sys.stdin))
+    lines = read_transactions()
     while batch := list(itertools.islice(lines, BATCH_SIZE)):
         print(*submit(nodes, batch), sep='\n', flush=True)
 
@@ -83,7 +88,7 @@ def apply_and_hash(db, ledger, payment, position):
 
 def read_copies(ledger):
     """Returns the public key of each copy of this ledger, by the copy's name."""
-    rows = map(str.split, Path('copies.txt').read_text().splitlines())
+    rows = read_table('copies.txt', f'({COPY}) ({KEY})', "a copy's name in small letters, and its key in hex")
     return {copy: bytes.fromhex(key) for copy, key in rows if ledger_of(copy) == ledger}
 
 
@@ -171,14 +176,15 @@ def create_key(copy):
     print(copy, Ed25519PrivateKey.from_private_bytes(seed).public_key().public_bytes(Encoding.Raw, PublicFormat.Raw).hex())
 
 
-match sys.argv[1:]:
-    case ['send', ledger]:
-        send(ledger)
-    case ['key', copy] if ledger_of(copy):
-        create_key(copy)
-    case ['run', copy] if ledger_of(copy):
-        run(copy)
-    case ['check', copy] if ledger_of(copy):
-        sys.exit(0 if check(copy) else 1)
-    case _:
-        sys.exit(__doc__)
+with exit_on_bad_input():
+    match sys.argv[1:]:
+        case ['send', ledger]:
+            send(ledger)
+        case ['key', copy] if ledger_of(copy) and re.fullmatch(COPY, copy):
+            create_key(copy)
+        case ['run', copy] if ledger_of(copy):
+            run(copy)
+        case ['check', copy] if ledger_of(copy):
+            sys.exit(0 if check(copy) else 1)
+        case _:
+            sys.exit(__doc__)

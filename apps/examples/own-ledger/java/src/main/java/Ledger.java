@@ -1,6 +1,5 @@
-import static java.nio.charset.StandardCharsets.ISO_8859_1;
+import static java.nio.charset.StandardCharsets.*;
 
-import java.nio.file.*;
 import java.security.*;
 import java.security.spec.X509EncodedKeySpec;
 import java.sql.*;
@@ -20,7 +19,7 @@ public class Ledger {
   /** Sends the same bytes until some node says that they are ordered. Returns their height. */
   static long submit(Nodes nodes, byte[] data) throws Exception {
     var body = new Submission().encoding(Submission.EncodingEnum.HEX).addTransactionsItem(HEX.formatHex(data));
-    return nodes.call(node -> node.postTransactions(body).timeout(5000L).receipts("none").execute()).getHeight();
+    return nodes.call(node -> Objects.requireNonNull(node.postTransactions(body).timeout(5000L).receipts("none").execute().getHeight()));
   }
 
   /** Runs a statement, and returns its first value. Returns null if there is none. */
@@ -66,14 +65,15 @@ public class Ledger {
   }
 
   static void run(Nodes nodes, String path) throws Exception {
+    var schema = Inputs.readText("schema.sql");
+    var accounts = Inputs.readAccounts();
     db = DriverManager.getConnection("jdbc:sqlite:" + path);
-    for (var statement : Files.readString(Path.of("schema.sql")).strip().split(";")) sql(statement);
-    for (var line : Files.readAllLines(Path.of("accounts.txt")))
-      sql("INSERT OR IGNORE INTO accounts VALUES (?, ?, ?)", (Object[]) line.split(" "));
+    for (var statement : schema.split(";")) sql(statement);
+    for (var each : accounts) sql("INSERT OR IGNORE INTO accounts VALUES (?, ?, ?)", each.name(), each.key(), each.balance());
     db.setAutoCommit(false);
     while (true) {
       var position = sql("SELECT position FROM reader");
-      var page = nodes.call(node -> node.deliver().after(position).execute());
+      var page = nodes.call(node -> Objects.requireNonNull(node.deliver().after(position).execute()));
       if (!page.getCurrent()) System.err.println("a node is cut off or behind");
       for (var transaction : page.getTransactions()) apply(transaction.getData());
       sql("UPDATE reader SET position = ?", page.getNext());
@@ -81,13 +81,20 @@ public class Ledger {
     }
   }
 
+  static void send(Nodes nodes) throws Exception {
+    for (var line : Inputs.readTransactions()) IO.println("ordered in block " + submit(nodes, line.getBytes(UTF_8)));
+  }
+
   public static void main(String[] args) throws Exception {
     int last = args.length - 1;
-    if (args.length > 2 && args[0].equals("run")) run(new Nodes(List.of(args).subList(1, last)), args[last]);
-    if (args.length < 2 || !args[0].equals("send"))
-      throw new IllegalArgumentException("usage: Ledger run URL... DATABASE, or Ledger send URL... < PAYMENTS");
-    var nodes = new Nodes(List.of(args).subList(1, args.length));
-    for (String line; (line = IO.readln()) != null; )
-      IO.println("ordered in block " + submit(nodes, line.getBytes(ISO_8859_1)));
+    try {
+      if (args.length > 2 && args[0].equals("run") && !args[last].contains("://"))
+        run(new Nodes(List.of(args).subList(1, last)), args[last]);
+      else if (args.length > 1 && args[0].equals("send")) send(new Nodes(List.of(args).subList(1, args.length)));
+      else throw new IllegalArgumentException("usage: Ledger run URL... DATABASE, or Ledger send URL... < PAYMENTS");
+    } catch (Inputs.BadInput error) {
+      System.err.println(error.getMessage());
+      System.exit(2);
+    }
   }
 }

@@ -1,6 +1,9 @@
 import java.io.*;
+import java.net.Proxy;
 import java.util.*;
 import java.util.concurrent.*;
+import java.util.regex.*;
+import java.util.stream.Collectors;
 import org.openapitools.client.*;
 import org.openapitools.client.api.TransactionsApi;
 
@@ -8,9 +11,13 @@ import org.openapitools.client.api.TransactionsApi;
  * Calls a firm's nodes, and fails over between them. docs/manual/own-ledger.md#fail-over-to-a-second-node explains it.
  *
  * <p>Each node has a thread, and the threads take turns at one queue of requests. So a silent node blocks only its own
- * thread.
+ * thread. A token reaches only its node: a request uses no proxy, follows no redirect, and needs TLS beyond loopback.
  */
 class Nodes {
+  static final Pattern NODE_URL = Pattern.compile("(?i)(https?)://([a-z0-9._-]+|\\[[0-9a-f:.]+\\])(?::([0-9]{1,5}))?(/[\\w./~%-]*)?");
+  static final Pattern LOOPBACK = Pattern.compile("(?i)localhost|\\[::1\\]|127(\\.(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])){3}");
+  static final Pattern CERTIFICATE = Pattern.compile("-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----");
+
   interface Request<T> {
     T send(TransactionsApi node) throws ApiException;
   }
@@ -24,15 +31,45 @@ class Nodes {
   final Set<String> urls;
   final BlockingQueue<Call<?>> queue = new LinkedBlockingQueue<>();
 
-  Nodes(List<String> urls) throws IOException {
+  Nodes(List<String> urls) {
     this.urls = Set.copyOf(urls);
-    String token = System.getenv("SYNOD_TOKEN"), ca = System.getenv("SSL_CERT_FILE");
+    var token = Inputs.trim(System.getenv().getOrDefault("SYNOD_TOKEN", ""));
+    if (token.matches("(?i)synod_.*")) token = token.toLowerCase(Locale.ROOT);
     for (var url : this.urls) {
-      // A node answers within five seconds, if only with an empty page or an error.
-      var client = new ApiClient().setBasePath(url).setConnectTimeout(10_000).setReadTimeout(10_000);
-      if (token != null && !token.isEmpty()) client.setBearerToken(token);
-      if (ca != null && !ca.isEmpty()) client.setSslCaCert(new FileInputStream(ca));
-      Thread.ofPlatform().daemon().start(new FutureTask<>(() -> sendCalls(url, new TransactionsApi(client))));
+      var node = new TransactionsApi(clientFor(url, token));
+      Thread.ofPlatform().daemon().start(new FutureTask<>(() -> sendCalls(url, node)));
+    }
+  }
+
+  /** Refuses a URL at which the network could read the token. */
+  static ApiClient clientFor(String url, String token) {
+    var match = NODE_URL.matcher(url);
+    // The message does not quote the URL, which may have a password.
+    if (!match.matches() || Integer.parseInt(Objects.toString(match.group(3), "0")) > 65535)
+      throw new Inputs.BadInput("give each URL as https://HOST:PORT, without a user or a password");
+    if (!token.matches("[!-~]*")) throw new Inputs.BadInput("a token is one word in ASCII; give it without its URL");
+
+    var hasTls = match.group(1).equalsIgnoreCase("https");
+    var mayCarryToken = hasTls || LOOPBACK.matcher(match.group(2)).matches() || "1".equals(System.getenv("SYNOD_ALLOW_HTTP"));
+    if (!token.isEmpty() && !mayCarryToken)
+      throw new Inputs.BadInput(url + ": the network could read the token; use https://, or set SYNOD_ALLOW_HTTP=1");
+
+    // A node answers within five seconds, if only with an empty page or an error.
+    var client = new ApiClient().setBasePath(url.replaceAll("/+$", "")).setConnectTimeout(10_000).setReadTimeout(10_000);
+    client.setHttpClient(client.getHttpClient().newBuilder().proxy(Proxy.NO_PROXY).followRedirects(false).build());
+    if (!token.isEmpty()) client.setBearerToken(token);
+
+    var ca = System.getenv().getOrDefault("SSL_CERT_FILE", "");
+    if (hasTls && !ca.isEmpty()) trustOnly(client, ca);
+    return client;
+  }
+
+  static void trustOnly(ApiClient client, String path) {
+    var certificates = CERTIFICATE.matcher(Inputs.readText(path)).results().map(MatchResult::group);
+    try {
+      client.setSslCaCert(new ByteArrayInputStream(certificates.collect(Collectors.joining("\n")).getBytes()));
+    } catch (RuntimeException unreadable) {
+      throw new Inputs.BadInput(path + ": give certificates in PEM format");
     }
   }
 
@@ -75,7 +112,7 @@ class Nodes {
     try {
       return !org.openapitools.client.model.Error.fromJson(body).getError().getRetryable();
     } catch (IOException | RuntimeException noSuchField) {
-      return status / 100 == 4 && status != 408 && status != 429;
+      return status >= 300 && status < 500 && status != 408 && status != 429;
     }
   }
 }
