@@ -41,6 +41,7 @@ import {
   type TransactionReceipt,
 } from '../protocol/verify/verify.ts';
 import { receiptBase, verifyTransactionReceipt } from '../protocol/verify/verify-receipt.ts';
+import { copyBytes } from '../protocol/wire/bytes.ts';
 import type { GatewayMessage } from '../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../protocol/wire/codec.ts';
 import type { ReplicaAddress, SourceAddress } from './addresses.ts';
@@ -48,7 +49,7 @@ import { ClientError, refuseUnknownOptions } from './errors.ts';
 import { type ClientEventName, Emitter, type Listener } from './events.ts';
 import { type DeliveredTransaction, type DeliverRequest, deliverTransactions } from './follow/delivery.ts';
 import { type FollowRequest, FollowStream } from './follow/follow.ts';
-import { ChainView } from './net/chain-view.ts';
+import { ChainView, copyHead } from './net/chain-view.ts';
 import { addNewEpochProofs, closedError, EpochLearner, newEpochQueryDeadline } from './net/epochs.ts';
 import {
   type ConnectionEvents,
@@ -70,6 +71,7 @@ import type { BundleReceipt, Receipt } from './submit/receipt.ts';
 import { ReceiptVerifier } from './submit/receipt-verifier.ts';
 import type { RefusalQuorum } from './submit/refusal-tracker.ts';
 import { bundleReceiptOf, CommittedWaiter, type ReceiptFactory, receiptOf, type Waiter } from './submit/waiter.ts';
+import { takeByteList, takeBytes } from './take-bytes.ts';
 
 /**
  * One replica reports that it holds the bundle. This is no proof:
@@ -287,7 +289,7 @@ export class Client {
 
   /** The public key under which this client submits, 32 bytes. */
   get publicKey(): Bytes {
-    return this.#signer.publicKey;
+    return copyBytes(this.#signer.publicKey);
   }
 
   /** The id of the session in which new bundles are signed (docs/reference/sdk.md, "Submitting"). */
@@ -311,8 +313,8 @@ export class Client {
   }
 
   /**
-   * Submits a transaction, to be ordered after all earlier ones of this client. Resolves when its position is proved.
-   * There is no time limit. The bytes must not change before the promise settles.
+   * On success, the log holds these bytes, after all earlier transactions of this client, and the receipt proves that.
+   * There is no time limit. The call copies the bytes, so the caller may reuse its buffer at once.
    *
    * @throws {@link ClientError} if nothing was sent: `no-key`, `option-unknown`, `option-invalid`, `transaction-empty`,
    *   `transaction-too-large`, `client-queue-full` or `control-refused`.
@@ -324,7 +326,7 @@ export class Client {
    */
   submit(transaction: Bytes, options?: { readonly wait?: 'committed' }): Promise<Receipt>;
   /**
-   * Submits a transaction, and resolves as soon as one replica claims to hold it. The proof follows in `committed`.
+   * On success, one replica claims to hold the transaction. The proof follows in `committed`.
    *
    * @throws {@link ClientError} with the codes of the other form of `submit`. After the acceptance, `committed` rejects
    *   with them instead.
@@ -334,18 +336,21 @@ export class Client {
     transaction: Bytes,
     options?: { readonly wait?: 'accepted' | 'committed' },
   ): Promise<Receipt | Accepted<Receipt>> {
-    return this.#submit((waiter) => this.#pipeline.queue.push(transaction, waiter), receiptOf, options);
+    return this.#submit(
+      (waiter) => this.#pipeline.queue.push(takeBytes(transaction, 'transaction'), waiter),
+      receiptOf,
+      options,
+    );
   }
 
   /**
-   * Submits one bundle of exactly these transactions. They are ordered next to each other in one block, or not
-   * at all.
+   * On success, one block holds exactly these transactions next to each other. They are never ordered in part.
    *
    * @throws {@link ClientError} `bundle-empty`, `bundle-too-large`, or a code of {@link Client.submit}.
    */
   submitBundle(transactions: readonly Bytes[], options?: { readonly wait?: 'committed' }): Promise<BundleReceipt>;
   /**
-   * Submits one bundle, and resolves as soon as one replica claims to hold it. The proof follows in `committed`.
+   * On success, one replica claims to hold the bundle. The proof follows in `committed`.
    *
    * @throws {@link ClientError} with the codes of the other form of `submitBundle`. After the acceptance, `committed`
    *   rejects with them instead.
@@ -358,23 +363,28 @@ export class Client {
     transactions: readonly Bytes[],
     options?: { readonly wait?: 'accepted' | 'committed' },
   ): Promise<BundleReceipt | Accepted<BundleReceipt>> {
-    return this.#submit((waiter) => this.#pipeline.queue.pushBundle(transactions, waiter), bundleReceiptOf, options);
+    return this.#submit(
+      (waiter) => this.#pipeline.queue.pushBundle(takeByteList(transactions, 'transactions'), waiter),
+      bundleReceiptOf,
+      options,
+    );
   }
 
   /**
-   * Signs a transaction, and sends nothing. Store the result, and then {@link Client.send} it.
+   * On success, the result is a signed bundle of these bytes, and nothing was sent. Store the result, and then
+   * {@link Client.send} it.
    *
-   * @throws {@link ClientError} `no-key`, `transaction-empty`, `transaction-too-large`, or `control-refused` for any
-   *   control transaction.
+   * @throws {@link ClientError} `no-key`, `option-invalid`, `transaction-empty`, `transaction-too-large`, or
+   *   `control-refused` for any control transaction.
    */
   prepare(transaction: Bytes): Prepared {
     if (!this.#maySubmit) throw new ClientError('no-key');
-    return this.#pipeline.prepare(transaction);
+    return this.#pipeline.prepare(takeBytes(transaction, 'transaction'));
   }
 
   /**
-   * Sends a prepared bundle until its status is no longer `pending`, and returns that status. Any process may repeat
-   * the call.
+   * On success, verified blocks show the returned status of the prepared bundle, which is not `pending`. The call
+   * sends the bundle until then, and any process may repeat it.
    *
    * @throws {@link ClientError} `app-refused`, `bundle-invalid`, `not-granted` or `grant-refused` if f+1 replicas
    *   refuse the bundle. A faulty primary may still order it.
@@ -385,8 +395,8 @@ export class Client {
   }
 
   /**
-   * Returns a bundle's order status at the known head. Without `validity`, searches the whole log, and cannot answer
-   * `never`.
+   * On success, the verified blocks up to the known head show the returned status of the bundle. Without `validity`,
+   * the call searches the whole log, and cannot answer `never`.
    *
    * @throws {@link ClientError} `option-invalid` if an argument is malformed, or 32 streams are open.
    * @throws {@link ClientError} `read-refused`, `history-fork`, `closed` or `rules-unknown` if the blocks cannot be
@@ -433,8 +443,8 @@ export class Client {
   }
 
   /**
-   * Returns a stream of decided blocks from a height on: verified, in order, each once. A `break` out of the loop, or
-   * `return()`, ends the stream.
+   * On success, the stream yields each decided block from a height on: verified, in order, and once. A `break` out of
+   * the loop, or `return()`, ends the stream.
    *
    * @throws {@link ClientError} at once: `option-unknown`, `closed`, `rules-unknown`, or `option-invalid`, which also
    *   means that 32 streams are open.
@@ -480,8 +490,8 @@ export class Client {
   }
 
   /**
-   * Yields the users' transactions after a position, verified and in order, and waits for new ones. The client stores
-   * no position: save each one together with the effect of its transaction.
+   * On success, the stream yields each user's transaction after a position: verified, in order, and once. It waits for
+   * new ones. The client stores no position: save each one together with the effect of its transaction.
    *
    * @throws {@link ClientError} `position-invalid`, `position-foreign`, or a code of {@link Client.follow}.
    */
@@ -491,8 +501,8 @@ export class Client {
   }
 
   /**
-   * [WIRE-42] Returns a valid receipt of the same transaction, with a new proof of its block if the receipt needs one.
-   * A receipt needs one if its epoch has ended, or if its certificate is spoiled. Otherwise it is returned unchanged.
+   * On success, the result is a valid receipt of the same transaction [WIRE-42]. A receipt gets a new proof of its
+   * block if its epoch has ended, or if its certificate is spoiled. Otherwise it is returned unchanged.
    * After the end of an epoch, the new proof shows that the block leads to that end.
    *
    * @throws {@link ClientError} `receipt-invalid` if the header is malformed or above the known head, or if the block
@@ -546,7 +556,7 @@ export class Client {
   /** The highest certified head that this client knows of. */
   head(): ClientHead {
     const { head, view, primary } = this.#chain;
-    return { ...head, view, primary: this.epochs.last.members[primary]?.name ?? '' };
+    return { ...copyHead(head), view, primary: this.epochs.last.members[primary]?.name ?? '' };
   }
 
   /**

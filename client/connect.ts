@@ -6,7 +6,7 @@
 // If the caller names recoveries, `connect` first fetches their proofs (net/named-recoveries.ts).
 // If `connect` rejects, it leaves no client open.
 
-import { type Bytes, fromHex } from '../crypto/bytes.ts';
+import { type Bytes, fromHex, isBytes } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import { KeyError } from '../keys/errors.ts';
@@ -32,6 +32,8 @@ import {
 } from './net/epochs.ts';
 import { explainMissingRecovery, learnNamedRecoveries } from './net/named-recoveries.ts';
 import { type ClientOptions, resolveClientSettings, type Settings } from './options.ts';
+import { takeBytes } from './take-bytes.ts';
+import { takeKey } from './take-key.ts';
 
 const verifiedSignatures = new SeenSignatures(1_024);
 /** A head that has not moved is verified once. So is a certificate that many clients of one process receive. */
@@ -71,9 +73,8 @@ export interface ConnectRequest {
 }
 
 /**
- * Connects to all replicas, and returns the client. Resolves when f+1 of them (one in crash-fault mode) have proved
- * their keys and reported their heads, because one of those is honest. The client keeps trying the others until it is
- * closed.
+ * On success, f+1 replicas (one in crash-fault mode) have proved their keys and reported their heads to the returned
+ * client. One of those is honest. The client keeps trying the others until it is closed.
  *
  * @throws {@link ClientError} for a wrong request: `option-unknown`, `option-invalid`, `key-invalid`,
  *   `genesis-invalid`, `genesis-older`, `unknown-replica` or `too-few-replicas`.
@@ -110,7 +111,6 @@ export async function connect(request: ConnectRequest): Promise<Client> {
     signal: true,
   });
 
-  const key = await loadSecretKey(request);
   const { replicas, sources = [], crypto = cachingCrypto, options = {} } = request;
   if (sources.some(({ publicKey }) => publicKey !== undefined && fromHex(publicKey)?.length !== 32))
     throw new ClientError('option-invalid', { option: 'sources.publicKey' });
@@ -119,6 +119,7 @@ export async function connect(request: ConnectRequest): Promise<Client> {
     isParsedGenesis(request.genesis) ? request.genesis : readGenesis(crypto, request.genesis),
     request.recoveries,
   );
+  const key = await loadSecretKey(request);
   const epochs = request.epochs?.accepting(genesis.recoveries) ?? new EpochChain({ genesis, crypto });
   const settings = resolveClientSettings(options, epochs.last.parameters);
 
@@ -162,9 +163,8 @@ const isParsedGenesis = (genesis: Genesis | Bytes): genesis is Genesis => 'chain
 
 async function loadSecretKey({ key, passphrase }: ConnectRequest): Promise<SecretKey | undefined> {
   if (key === undefined || key instanceof SecretKey) return key;
-  if (typeof key !== 'string' && !(key instanceof Uint8Array)) throw new ClientError('key-invalid');
-  if (typeof key !== 'string' && key.length === SEED_BYTES) return SecretKey.fromSeed(key);
-  const text = typeof key === 'string' ? key : new TextDecoder().decode(key);
+  if (isBytes(key) && key.length === SEED_BYTES) return takeKey(key);
+  const text = typeof key === 'string' ? key : new TextDecoder().decode(takeBytes(key, 'key', 'key-invalid'));
   try {
     return (await openKeyFile(text, 'key', passphrase ? async () => passphrase : undefined)).secret;
   } catch (error) {

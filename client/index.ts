@@ -27,8 +27,6 @@
  */
 
 export { type UserEnvelope, UserKey } from '../keys/user-key.ts';
-export { isGrant } from '../protocol/chain/grant.ts';
-export { isNoOp } from '../protocol/engine/no-op.ts';
 export type { ProvenTransaction, TransactionReceipt } from '../protocol/verify/verify.ts';
 export type { ReplicaAddress, SourceAddress } from './addresses.ts';
 export { LIST_LIMITS } from './app-forms.ts';
@@ -85,3 +83,4 @@ export { type ProvenFacts, verifyProof } from './proofs/verify-proof.ts';
 export type { Ordered, OrderStatus, Prepared, Validity } from './submit/find.ts';
 export { Outbox, type OutboxStorage } from './submit/outbox.ts';
 export { BundleReceipt, Receipt, verifyReceiptFile } from './submit/receipt.ts';
+export { isGrant, isNoOp } from './transaction-kinds.ts';

@@ -9,6 +9,15 @@ import { decodeTextInto, encodeText } from './codecs.ts';
 /** An immutable-by-convention byte string. Buffers are accepted, since a Buffer is a Uint8Array. */
 export type Bytes = Uint8Array;
 
+/** The getter of `Symbol.toStringTag` reads a typed array's own kind, which no other object can imitate. */
+const tagOf = Object.getOwnPropertyDescriptor(Object.getPrototypeOf(Uint8Array.prototype), Symbol.toStringTag)!.get!;
+
+/** True for a Uint8Array or a Buffer of any realm. `instanceof` would fail in a frame, in `node:vm` and under jsdom. */
+export const isBytes = (value: unknown): value is Bytes => tagOf.call(value) === 'Uint8Array';
+
+/** [EXACT-2] Returns a copy in memory of its own, or undefined if the value is not bytes. */
+export const copyIfBytes = (value: unknown): Bytes | undefined => (isBytes(value) ? new Uint8Array(value) : undefined);
+
 export const concat = (...parts: readonly Bytes[]): Bytes => concatAll(parts);
 
 /** Like `concat`, for more parts than a call can have arguments. */

@@ -23,7 +23,7 @@ export function decodeUtf8(bytes: Bytes): string | undefined {
     return decoder.decode(bytes);
   } catch (error) {
     // A lack of memory says nothing about the bytes.
-    if (!(error instanceof TypeError)) throw error;
+    if (Object(error).name !== 'TypeError') throw error;
     return undefined;
   }
 }

@@ -5,7 +5,7 @@
 // (binary 1011) have subtrees of 8, 2 and 1. The twelfth leaf merges with the 1, and the result merges with the 2,
 // which leaves subtrees of 8 and 4.
 
-import type { Bytes } from './bytes.ts';
+import { type Bytes, isBytes } from './bytes.ts';
 import { emptyRoot, HASH_BYTES, nodeHash } from './merkle-node.ts';
 import type { Sha256 } from './provider.ts';
 
@@ -54,7 +54,7 @@ export class Frontier {
   static restore(sha256: Sha256, { size, hashes }: FrontierState): Frontier | undefined {
     if (!Number.isSafeInteger(size) || size < 0 || !Array.isArray(hashes)) return undefined;
     if (hashes.length !== bitsSet(size)) return undefined;
-    if (!hashes.every((hash) => hash instanceof Uint8Array && hash.length === HASH_BYTES)) return undefined;
+    if (!hashes.every((hash) => isBytes(hash) && hash.length === HASH_BYTES)) return undefined;
 
     // Copies: a view into a received frame would keep all of it in memory.
     return new Frontier(

@@ -13,7 +13,7 @@
 // never throw. A proof holds only for the given size and root. Both must come from one signed header or checkpoint,
 // since a root alone does not fix the size.
 
-import { type Bytes, equalBytes } from './bytes.ts';
+import { type Bytes, equalBytes, isBytes } from './bytes.ts';
 import { emptyRoot, HASH_BYTES, nodeHash } from './merkle-node.ts';
 import type { Sha256 } from './provider.ts';
 
@@ -141,7 +141,7 @@ export const halveDown = (n: number) => Math.floor(n / 2);
 const halveUp = (n: number) => halveDown(n) + (n % 2);
 
 const isCount = (n: unknown): n is number => Number.isSafeInteger(n) && Number(n) >= 0;
-const isHash = (hash: unknown): hash is Bytes => hash instanceof Uint8Array && hash.length === HASH_BYTES;
+const isHash = (hash: unknown): hash is Bytes => isBytes(hash) && hash.length === HASH_BYTES;
 
 /** No proof has more: two siblings for each of the 53 levels of the largest tree. */
 const proofHashesMax = 2 * 53;

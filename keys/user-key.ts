@@ -7,10 +7,11 @@
 //   length (1), id           A ledger applies one transaction for each id of a signer, so a repeat has no effect.
 // The signature also covers the chain id, so it is invalid on any other chain.
 
-import { type Bytes, concat, toHex } from '../crypto/bytes.ts';
+import { type Bytes, concat, copyIfBytes, toHex } from '../crypto/bytes.ts';
 import { stringifyPortable } from '../crypto/exact-json.ts';
 import { encodeUtf8, isWellFormed } from '../crypto/utf8.ts';
 import { domainTag, LayoutWriter } from '../protocol/base/layout.ts';
+import { KeyError } from './errors.ts';
 import { SecretKey, signBytes } from './keypair.ts';
 
 const tag = domainTag('synod-v1:user');
@@ -42,6 +43,16 @@ export const hasValidLifetime = ({ start, expires }: UserEnvelope): boolean =>
 /** [MAP-3] A user's signature holds on one chain, and never as a vote, a bundle or a frame. */
 export const userSigningBytes = (chainId: Bytes, content: Bytes): Bytes => concat(tag, chainId, content);
 
+function deriveKey(given: Bytes): SecretKey {
+  const seed = copyIfBytes(given);
+  if (seed === undefined) throw new KeyError('key-seed-invalid', { need: 'a Uint8Array' });
+  try {
+    return SecretKey.fromSeed(seed);
+  } finally {
+    seed.fill(0);
+  }
+}
+
 /** The Ed25519 key with which a user of a ledger signs transactions. The ledger checks them with `readSigned`. */
 export class UserKey {
   readonly #secret: SecretKey;
@@ -51,10 +62,10 @@ export class UserKey {
   /**
    * Derives the key from a seed. The same seed always gives the same key.
    * @param seed 32 secret random bytes
-   * @throws KeyError `key-seed-invalid` if the seed does not have 32 bytes
+   * @throws KeyError `key-seed-invalid` unless the seed is a Uint8Array of 32 bytes
    */
   constructor(seed: Bytes | SecretKey) {
-    this.#secret = seed instanceof SecretKey ? seed : SecretKey.fromSeed(seed);
+    this.#secret = seed instanceof SecretKey ? seed : deriveKey(seed);
     this.id = toHex(this.#secret.publicKey);
   }
 
@@ -62,7 +73,7 @@ export class UserKey {
    * Returns a transaction. By default it expires in a minute by this host's clock, and starts an hour before that.
    * Most programs call `ledger.as(user).send(body)` instead, which chooses the envelope.
    *
-   * @throws TypeError if the envelope is invalid
+   * @throws TypeError if the chain id or the envelope is invalid
    * @throws SyntaxError with the code `json-inexact` if JSON would change the body [EXACT-1]. Examples are NaN, a
    *   bigint, a Date, and a number beyond 2^53 - 1. Write those as strings.
    */
@@ -79,9 +90,12 @@ export class UserKey {
     if (!isValidTransactionId(id) || !hasValidLifetime({ id, start, expires }))
       throw new TypeError('sign(chainId, body, { id, start, expires }) needs an id, and times at most an hour apart');
 
+    const chain = copyIfBytes(chainId);
+    if (chain?.length !== 32) throw new TypeError('sign(chainId, ...) needs the chain id as a Uint8Array of 32 bytes');
+
     const name = encodeUtf8(id);
     const fields = new LayoutWriter(ID_AT - ENVELOPE_AT).u64(start).u64(expires).u8(name.length);
     const content = concat(fields.done(), name, encodeUtf8(stringifyPortable(body)));
-    return concat(this.#secret.publicKey, signBytes(this.#secret, userSigningBytes(chainId, content)), content);
+    return concat(this.#secret.publicKey, signBytes(this.#secret, userSigningBytes(chain, content)), content);
   }
 }

@@ -3,8 +3,9 @@
 // opens no database needs neither of them.
 
 import { createRequire } from 'node:module';
+import { isArrayBuffer } from 'node:util/types';
 import { ClientError } from '../../client/errors.ts';
-import type { Bytes } from '../../crypto/bytes.ts';
+import { type Bytes, isBytes } from '../../crypto/bytes.ts';
 import { decodeUtf8 } from '../../crypto/exact-text.ts';
 
 /** The part that both drivers have in common. */
@@ -21,7 +22,7 @@ export interface SqlStatement {
 
 /** Returns the bytes of a BLOB, and none for anything else. libsql returns an ArrayBuffer. */
 export const columnToBytes = (column: unknown): Bytes =>
-  column instanceof Uint8Array ? column : new Uint8Array(column instanceof ArrayBuffer ? column : new ArrayBuffer(0));
+  isBytes(column) ? column : new Uint8Array(isArrayBuffer(column) ? column : new ArrayBuffer(0));
 
 /** Returns a text that was selected as a BLOB. libsql aborts the process if a TEXT is not valid UTF-8. */
 export function columnToText(column: unknown): string {

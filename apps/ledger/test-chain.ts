@@ -21,6 +21,7 @@ import type { BodyOf, Typed } from '../../client/ledger/ledger-types.ts';
 import { type LedgerOutcome, type ProvenOutcome, toProvenOutcome } from '../../client/ledger/outcome-log.ts';
 import { requireLastingId, requireSafeAttempt } from '../../client/ledger/safe-repeat.ts';
 import { parseSendArguments, type SendOptions } from '../../client/ledger/sender.ts';
+import { takeByteList, takeBytes } from '../../client/take-bytes.ts';
 import type { Bytes } from '../../crypto/bytes.ts';
 import { stringifyPortable } from '../../crypto/exact-json.ts';
 import type { OrderedBlock, TracedStep } from '../../hosting/contract/application.ts';
@@ -60,7 +61,6 @@ let folder: string | undefined;
  * ```
  */
 export class TestChain<L extends Tested = Ledger> {
-  readonly chainId = new Uint8Array(32).fill(1);
   /** The time and the version of the next block. Set them as you need, but time never goes back. */
   time = Date.UTC(2030, 0);
   version = 1;
@@ -88,6 +88,11 @@ export class TestChain<L extends Tested = Ledger> {
     this.#settings = stringifyPortable(settings);
     const facts = { chainId: this.chainId, name: 'test', directory: mkdtempSync(join(folder, 'state-')) };
     ledger.open({ ...facts, settings: this.#settings, trace: (steps) => (this.#steps = steps) });
+  }
+
+  /** Users sign for this chain. */
+  get chainId() {
+    return new Uint8Array(32).fill(1);
   }
 
   /**
@@ -119,7 +124,7 @@ export class TestChain<L extends Tested = Ledger> {
    * @throws Error if a method of the ledger has thrown; {@link ClientError} `transaction-invalid`.
    */
   submit(transaction: Bytes): Typed<Fate, L, 'apply'> {
-    this.block([transaction]);
+    this.block([takeBytes(transaction, 'transaction', 'transaction-invalid')]);
     return this.fate(transaction);
   }
 
@@ -165,11 +170,11 @@ export class TestChain<L extends Tested = Ledger> {
    * @throws Error if a method of the ledger has thrown.
    */
   block(transactions: readonly Bytes[] = []): Typed<ProvenOutcome, L>[] {
+    const block = this.#nextBlock(takeByteList(transactions, 'transactions'));
     const { time } = this;
     if (time < this.#lastBlockTime) throw new Error('the time of a chain never goes back');
     this.#lastBlockTime = time;
 
-    const block = this.#nextBlock(transactions);
     this.#height = block.height;
     this.#ledger.execute(block);
 

@@ -37,6 +37,7 @@ import type { ChainView } from '../net/chain-view.ts';
 import { AdaptiveDeadline } from '../net/deadline.ts';
 import type { ConnectionEvents, ReplicaConnection } from '../net/replica-connection.ts';
 import type { Settings } from '../options.ts';
+import { takeBytes } from '../take-bytes.ts';
 import { BlockBuffer } from './block-buffer.ts';
 import { LookaheadQueue } from './lookahead-queue.ts';
 import { type FollowedBlock, StreamVerifier } from './stream-verifier.ts';
@@ -194,7 +195,7 @@ export class FollowStream implements AsyncIterableIterator<FollowedBlock, undefi
       from: asHeight(first),
       to: this.#to,
       headersOnly: this.#headersOnly,
-      trusted: after && { ...after, height: asHeight(after.height), hash: asHash(after.hash) },
+      trusted: after && { ...after, height: asHeight(after.height), hash: asHash(takeBytes(after.hash, 'after')) },
     });
 
     this.tick(performance.now());

@@ -6,7 +6,7 @@
 
 import { equalBytes } from '../../crypto/bytes.ts';
 import type { SignatureCache } from '../../protocol/base/signature-cache.ts';
-import { asEpoch, asHeight, type Height } from '../../protocol/base/types.ts';
+import { asEpoch, asHash, asHeight, type Height } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import {
   ChainVerifier,
@@ -15,6 +15,7 @@ import {
   type TrustedHead,
   type VerifyCode,
 } from '../../protocol/verify/verify.ts';
+import { copyBytes } from '../../protocol/wire/bytes.ts';
 import type * as wire from '../../protocol/wire/client-messages.ts';
 import { LINKS_MAX } from '../../protocol/wire/codec.ts';
 
@@ -115,7 +116,10 @@ export class StreamVerifier {
     if (this.#contradictsTrustedBlock(proven[0]?.header.parent)) return { refused: 'history-fork' };
     if (verifier.head !== null) this.#head = verifier.head;
     this.#hasProvedBlock = true;
-    return last.header.height <= to ? proven : proven.filter(({ header }) => header.height <= to);
+
+    // The verifier checks the next block against the last hash, so the consumer gets a copy of that hash.
+    const released = [...proven.slice(0, -1), { ...last, hash: asHash(copyBytes(last.hash)) }];
+    return last.header.height <= to ? released : released.filter(({ header }) => header.height <= to);
   }
 
   /** True if the first block does not continue the caller's last block. Only a proof of that block shows a fork. */

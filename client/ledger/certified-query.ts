@@ -2,9 +2,12 @@
 // The verifiers are in other files, so that `synod/verify` loads no code that opens a connection.
 
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { hidePasswordOf } from '../../crypto/url-passwords.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { type CertifiedAnswer, type FreshAnswer, OWN_PATHS, questionFields } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
+import { takeBytes } from '../take-bytes.ts';
+import { withTakenKey } from '../take-key.ts';
 import {
   fetchCertifiedAnswer,
   fetchEpochProofs,
@@ -79,7 +82,7 @@ export const isFatalEpochError = (error: unknown): boolean =>
   error instanceof ClientError && (error.code === 'epoch-fork' || error.code === 'rules-unknown');
 
 /**
- * Asks one node after another, and returns the first certified answer as JSON text, for {@link verifyState}.
+ * On success, {@link verifyState} accepts the returned JSON text. The nodes are asked one after another.
  *
  * @throws {@link ClientError} if no node gives such an answer, with the code of the first node that is worth a retry,
  *   or else of the first node. `details.because` has each node's reason. A refusal by the application is
@@ -101,9 +104,10 @@ export const isFatalEpochError = (error: unknown): boolean =>
  * ```
  */
 export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
-  const { genesis, path, data = new Uint8Array(), height = 0, check, timeoutMs = ANSWER_MS } = request;
+  const { genesis, path, height = 0, check, timeoutMs = ANSWER_MS } = request;
   const { urls, allowHttp } = request;
-  const nodes = urls.map((node) => (typeof node === 'string' ? { url: node } : { allowHttp, ...node }));
+  const data = takeBytes(request.data ?? new Uint8Array(), 'data');
+  const nodes = urls.map((node) => (typeof node === 'string' ? { url: node } : withTakenKey({ allowHttp, ...node })));
   const challenge = newReadChallenge(request.consistency);
   const chain = chainOf(genesis, request);
 
@@ -146,7 +150,7 @@ export async function certifiedQuery(request: CertifiedQuery): Promise<string> {
   // One node that may answer later makes a retry worthwhile, whatever the others have said.
   const { code } = failures.find(({ action }) => action === 'retry') ?? failures[0] ?? { code: 'option-invalid' };
   const because = failures.map(({ code, details }, at) =>
-    [nodes[at]?.url, code, details.because ?? []].flat().join(': '),
+    [hidePasswordOf(String(nodes[at]?.url)), code, details.because ?? []].flat().join(': '),
   );
   throw fatal ?? new ClientError(code, nodes.length === 0 ? { option: 'urls' } : { because });
 }
@@ -156,8 +160,8 @@ export interface ValueRequest extends Omit<CertifiedQuery, 'path' | 'data' | 'ch
 }
 
 /**
- * Fetches the proof of a key's value or absence, as JSON text for {@link verifyValueProof}. Skips nodes whose answers
- * are not proved.
+ * On success, {@link verifyValueProof} accepts the returned JSON text for this key. Nodes whose answers are not proved
+ * are skipped.
  *
  * @throws {@link ClientError} with a code of {@link certifiedQuery} if no node proves the value.
  *
@@ -187,8 +191,8 @@ export interface OutcomeRequest extends Omit<CertifiedQuery, 'path' | 'data' | '
 }
 
 /**
- * Fetches the proof of a transaction's outcome, as JSON text for {@link verifyOutcomeProof}. Skips nodes whose answers
- * are not proved.
+ * On success, {@link verifyOutcomeProof} accepts the returned JSON text for this transaction. Nodes whose answers are
+ * not proved are skipped.
  *
  * @throws {@link ClientError} `no-outcome` if the nodes know no outcome. The transaction may still get one later.
  * @throws {@link ClientError} `option-invalid` if `transaction` is a string but no SHA-256 in hex.

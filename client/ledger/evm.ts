@@ -35,8 +35,8 @@ export interface AccountRequest extends Omit<CertifiedQuery, 'path' | 'data' | '
 }
 
 /**
- * Fetches the proof of an account, as JSON text for {@link verifyAccountProof}. Skips nodes whose answers are not
- * proved.
+ * On success, {@link verifyAccountProof} accepts the returned JSON text for this account. Nodes whose answers are not
+ * proved are skipped.
  *
  * @throws {@link ClientError} `option-invalid` if the address or a slot is malformed.
  * @throws {@link ClientError} with a code of {@link certifiedQuery} if no node proves the account.

@@ -33,9 +33,10 @@
 import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { ClientError } from '../errors.ts';
+import { takeBytes } from '../take-bytes.ts';
 import { findIdUse, hashSignerAndId, type IdBucket, isIdKeptAt, unusedSince } from './id-bucket.ts';
 import type { ProvedAt, ProvenOutcome } from './outcome-log.ts';
-import { bodyHashOf, readSigned, type Signed, type TransactionReader } from './user-transaction.ts';
+import { bodyHashOf, readSignedInPlace, type Signed } from './user-transaction.ts';
 
 interface TransactionIdentity {
   /** The SHA-256 of the transaction, in hex. */
@@ -99,9 +100,10 @@ export type Fate = ProvenFate | UnknownFate | PrunedFate;
 /** A transaction, with what its reader has found in it. */
 export type ParsedTransaction = TransactionIdentity & Signed;
 
-/** @throws ClientError `transaction-invalid` if the reader refuses the bytes */
-export function readTransaction(bytes: Bytes, chainId: Bytes, read: TransactionReader = readSigned): ParsedTransaction {
-  const signed = bytes instanceof Uint8Array ? read(bytes, chainId) : { refused: 'give the signed bytes' };
+/** Reads a copy of a caller's transaction. @throws ClientError `transaction-invalid` if the reader refuses the bytes */
+export function readTransaction(given: Bytes, chainId: Bytes, read = readSignedInPlace): ParsedTransaction {
+  const bytes = takeBytes(given, 'transaction', 'transaction-invalid');
+  const signed = read(bytes, chainId);
   if ('refused' in signed) throw new ClientError('transaction-invalid', { because: signed.refused });
   return { ...signed, bytes, transaction: toHex(native.sha256(bytes)) };
 }

@@ -23,6 +23,7 @@
 import { type Bytes, concat, equalBytes } from '../../crypto/bytes.ts';
 import { BoundedCache } from '../../crypto/cache.ts';
 import { native } from '../../crypto/native.ts';
+import { takeBytes } from '../take-bytes.ts';
 
 /** A ledger's own keys are strings. synod's keys are lists, so no string can stand for one. */
 export type MapKey = string | readonly [string];
@@ -279,11 +280,17 @@ export function provePath(pages: TreePages, path: Bytes, id = 1, bit = 0): Bytes
 }
 
 /**
- * [MAP-1] True if the map with this root has this value at the key. A null value claims that the key is absent. Never
- * throws.
- * The key's own bits choose each side, so a proof can only end at the one leaf that a search for the key finds.
+ * [MAP-1] True if the map with this root has this value at the key. A null value claims that the key is absent.
+ *
+ * @throws {@link ClientError} `option-invalid` if an argument for bytes is not a Uint8Array. No content makes it throw.
  */
 export function verifyMapProof(root: Bytes, key: MapKey, value: Bytes | null, proof: Bytes): boolean {
+  const claimed = value === null ? null : takeBytes(value, 'value');
+  return provesEntry(takeBytes(root, 'root'), key, claimed, takeBytes(proof, 'proof'));
+}
+
+/** The key's own bits choose each side, so a proof can only end at the one leaf that a search for the key finds. */
+function provesEntry(root: Bytes, key: MapKey, value: Bytes | null, proof: Bytes): boolean {
   const path = treePathOf(key);
   const leaf = proof.subarray(0, LEAF_BYTES);
 

@@ -3,6 +3,7 @@
 
 import { ClientError } from '../errors.ts';
 import { AdaptiveDeadline } from '../net/deadline.ts';
+import { withTakenKey } from '../take-key.ts';
 import { checkAddress, type NodeAddress, NodeUnavailable, SlowAnswer } from './ask-node.ts';
 import { ANSWER_MS, isFatalEpochError } from './certified-query.ts';
 
@@ -22,11 +23,11 @@ export class NodeList {
   /** How long streams have waited for pages of a backlog from the current node, in ms. */
   #backlogMs = 0;
 
-  /** @throws ClientError `option-invalid` */
+  /** @throws ClientError `option-invalid` or `key-invalid` */
   constructor(all: readonly NodeAddress[], timeoutMs: number) {
     if (all.length === 0) throw new ClientError('option-invalid', { option: 'url', need: '`url` or `urls`' });
     all.forEach(checkAddress);
-    this.all = all;
+    this.all = all.map(withTakenKey);
     this.timeoutMs = timeoutMs;
     this.attemptMs = Math.ceil(Math.min(ANSWER_MS, timeoutMs / all.length));
     this.readDeadline = new AdaptiveDeadline(this.attemptMs, timeoutMs);

@@ -30,7 +30,7 @@ const EMPTY_TRIE = keccak_256(Uint8Array.of(0x80)); // the RLP of no bytes
 const bytesToBigInt = (bytes: Bytes = NOTHING): bigint => BigInt(`0x0${toHex(bytes)}`);
 
 /**
- * [DRV-8] Verifies a proof offline, and returns the account that it shows.
+ * On success, the account had the returned state at the returned height [DRV-8]. The check needs no network.
  *
  * @param address the account that the proof must be about. With null, any account is returned: then look at its
  *   `address`.

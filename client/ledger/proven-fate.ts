@@ -46,7 +46,8 @@ export function extractProvenBucket(name: string, state: CertifiedState): IdBuck
 }
 
 /**
- * Verifies the proof of a fate offline, and returns the fate: `applied`, `refused`, `conflict` or `never`.
+ * On success, the transaction has the returned fate: `applied`, `refused`, `conflict` or `never`. The check needs no
+ * network.
  *
  * @param transaction the bytes that you ask about. Without them, the answer is about the bytes in the file: check that
  *   those are the payment that you mean.

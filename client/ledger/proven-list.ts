@@ -30,8 +30,8 @@ export function encodeListQuery(range: ListRange): Bytes {
 }
 
 /**
- * [MAP-9] Verifies the proof of a page offline. Returns the first entries of the range at the proof's height.
- * Unless `next` is null, the range has more entries.
+ * On success, the returned entries were the first of the range at the returned height, and none is missing [MAP-9].
+ * The check needs no network. Unless `next` is null, the range has more entries.
  *
  * @throws {@link ClientError} `list-unproven` if the proof does not show the first entries of this range.
  * @throws {@link ClientError} `option-invalid` for a malformed range, or a code of {@link verifyState}.

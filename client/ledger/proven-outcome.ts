@@ -7,12 +7,14 @@ import { sortedJson } from '../../crypto/exact-json.ts';
 import { native } from '../../crypto/native.ts';
 import { answerForms, OWN_PATHS } from '../app-forms.ts';
 import { ClientError } from '../errors.ts';
+import { takeBytes } from '../take-bytes.ts';
 import { type CertifiedState, type KnownHistory, provedAtOf, verifySavedAnswer } from './certified-state.ts';
 import { type ProvenOutcome, toProvenOutcome, verifyOutcomes } from './outcome-log.ts';
 
 /** Returns the SHA-256 of a transaction that is given as bytes, or as that hash in hex. */
 export function hashOfTransaction(transaction: Bytes | string): Bytes {
-  const hash = typeof transaction === 'string' ? fromHex(transaction) : native.sha256(transaction);
+  const hash =
+    typeof transaction === 'string' ? fromHex(transaction) : native.sha256(takeBytes(transaction, 'transaction'));
   if (hash?.length !== 32) throw new ClientError('option-invalid', { option: 'transaction' });
   return hash;
 }
@@ -43,7 +45,7 @@ export function extractSoleOutcome(state: CertifiedState, hash: Bytes) {
 }
 
 /**
- * Verifies a proof offline, and returns all outcomes that it covers.
+ * On success, the ledger has had all the returned outcomes. The check needs no network.
  *
  * @throws {@link ClientError} `outcome-unproven` if the outcomes do not lead to the certified hash, or a code of {@link
  *   verifyState}.
@@ -61,7 +63,8 @@ export function verifyOutcomesProof(text: string, genesis: Bytes, known: KnownHi
 }
 
 /**
- * Verifies a proof offline, and returns the outcome of one transaction, given as its bytes or as their SHA-256 in hex.
+ * On success, this transaction has had the returned outcome. Give its bytes, or their SHA-256 in hex. The check needs
+ * no network.
  *
  * @throws {@link ClientError} `outcome-unproven` if the proof does not cover this transaction, `option-invalid` for a
  *   malformed hash, or a code of {@link verifyState}.

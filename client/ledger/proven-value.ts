@@ -17,7 +17,7 @@ export interface ProvenValue<Value> extends Omit<CertifiedState, 'unverified'> {
 }
 
 /**
- * [MAP-1] Verifies a proof offline, and returns the key's value with its height.
+ * On success, the key had the returned value at the returned height [MAP-1]. The check needs no network.
  *
  * @throws {@link ClientError} `value-unproven` if the proof is not about this key, or a code of {@link verifyState}.
  */

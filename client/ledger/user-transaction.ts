@@ -17,6 +17,7 @@ import {
   userSigningBytes,
 } from '../../keys/user-key.ts';
 import { LayoutReader } from '../../protocol/base/layout.ts';
+import { takeBytes } from '../take-bytes.ts';
 import { textHash } from './merkle-map.ts';
 import type { Refusal } from './refusal.ts';
 
@@ -65,9 +66,15 @@ export const hasValidSignature = (transaction: Bytes, chainId: Bytes): boolean =
  * [MAP-3] Returns the signer, the id, the start, the expiry and the body; or the refusal `bad-signature` or
  * `malformed`.
  * [EXACT-1] A body is malformed if it repeats a name, or has a number that JavaScript would round.
- * Never throws. Anybody can submit a transaction again, so the ledger must refuse repeats.
+ * Anybody can submit a transaction again, so the ledger must refuse repeats.
+ *
+ * @throws {@link ClientError} `option-invalid` unless both arguments are Uint8Arrays. No content makes it throw.
  */
 export const readSigned = (transaction: Bytes, chainId: Bytes): Signed | Refusal =>
+  readSignedInPlace(takeBytes(transaction, 'transaction'), takeBytes(chainId, 'chainId'));
+
+/** Like `readSigned`, for bytes that are not a caller's. */
+export const readSignedInPlace: TransactionReader = (transaction, chainId) =>
   parseSignedTransaction(transaction, hasValidSignature(transaction, chainId));
 
 /** Like `readSigned`, given the result of `hasValidSignature`. */

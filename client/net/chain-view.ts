@@ -8,6 +8,7 @@ import type { Certificate } from '../../protocol/base/certificate.ts';
 import { proofKindOf, quorumsOf } from '../../protocol/base/modes.ts';
 import type { Quorums } from '../../protocol/base/quorum.ts';
 import {
+  asHash,
   asHeight,
   asView,
   type Epoch,
@@ -24,6 +25,7 @@ import {
   type EpochDocument,
   verifyCertificate,
 } from '../../protocol/verify/verify.ts';
+import { copyBytes } from '../../protocol/wire/bytes.ts';
 import type { Head } from '../../protocol/wire/client-messages.ts';
 
 export interface CertifiedHead {
@@ -133,11 +135,20 @@ export class ChainView {
   /** Records a verified commit certificate, which also proves that a quorum was in its view. */
   recordCertificate(certificate: Certificate): void {
     if (certificate.height <= this.height) return;
-    this.#head = { height: certificate.height, hash: certificate.hash, certificate };
+    // A stream hands the same certificate to its consumer.
+    this.#head = copyHead({ height: certificate.height, hash: certificate.hash, certificate });
     if (certificate.epoch === this.epoch) this.#maybeAdvanceView(certificate.view);
   }
 
   #maybeAdvanceView(view: View): void {
     if (view > this.#view) this.#view = view;
   }
+}
+
+/** Returns a head that shares no memory with this one. */
+export function copyHead({ height, certificate }: CertifiedHead): CertifiedHead {
+  if (certificate === null) return { height, hash: null, certificate };
+  const hash = asHash(copyBytes(certificate.hash));
+  const signatures = certificate.signatures.map((vote) => ({ ...vote, signature: copyBytes(vote.signature) }));
+  return { height, hash, certificate: { ...certificate, hash, signatures } };
 }

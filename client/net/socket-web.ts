@@ -10,8 +10,9 @@ export const openWebSocket: OpenSocket = (url, events) => {
   let socket: WebSocket;
   try {
     socket = new WebSocket(url);
-  } catch (error) {
-    queueMicrotask(() => events.closed(error instanceof Error ? error.message : 'address'));
+  } catch {
+    // A browser's message quotes the URL, with its password.
+    queueMicrotask(() => events.closed('the browser refuses this address'));
     return { send: () => undefined, bufferedBytes: 0, close: () => undefined };
   }
 
@@ -33,7 +34,7 @@ export const openWebSocket: OpenSocket = (url, events) => {
   };
   socket.onmessage = ({ data }) => {
     if (ended) return;
-    if (data instanceof ArrayBuffer && data.byteLength <= FRAME_BYTES_MAX) events.message(new Uint8Array(data));
+    if (typeof data !== 'string' && data.byteLength <= FRAME_BYTES_MAX) events.message(new Uint8Array(data));
     else closeAndReport('the message is not a frame');
   };
   socket.onclose = ({ reason }) => closeAndReport(NODE_REASONS.includes(reason) ? reason : 'closed');

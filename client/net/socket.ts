@@ -4,7 +4,8 @@
 // bound to this TLS connection by the exporter that `open` reports.
 
 import WebSocket from 'ws';
-import type { Bytes } from '../../crypto/bytes.ts';
+import { type Bytes, isBytes } from '../../crypto/bytes.ts';
+import { hidePasswordOf } from '../../crypto/url-passwords.ts';
 import { FRAME_BYTES_MAX } from '../../protocol/chain/genesis.ts';
 import { dialOptions } from './dial-options.ts';
 import { HANDSHAKE_MS } from './dial-times.ts';
@@ -74,7 +75,7 @@ export const openWebSocket: OpenSocket = (url, events, keyHint) => {
       if (isDirect) binding = tlsChannelBinding(response.socket);
     });
   } catch (error) {
-    queueMicrotask(() => reportClosed(error instanceof Error ? error.message : 'address'));
+    queueMicrotask(() => reportClosed(error instanceof Error ? hidePasswordOf(url, error.message) : 'address'));
     return { send: () => undefined, bufferedBytes: 0, close: () => undefined };
   }
 
@@ -86,7 +87,7 @@ export const openWebSocket: OpenSocket = (url, events, keyHint) => {
   socket.on('message', (data, isBinary) => {
     if (ended) return;
     // With this binaryType, data is never a list or an ArrayBuffer. The protocol has no text messages.
-    if (isBinary && data instanceof Uint8Array) events.message(data);
+    if (isBinary && isBytes(data)) events.message(data);
     else socket.terminate();
   });
   for (const kind of ['ping', 'pong']) socket.on(kind, () => ended || events.pinged?.());

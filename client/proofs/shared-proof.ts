@@ -12,45 +12,45 @@ import { sharedProofSchema } from '../app-forms.ts';
 import { parsePage } from '../ledger/outcome-page.ts';
 import { invalidProofError } from './not-proved.ts';
 
-const JOINED_CHARS_MAX = 2 * RECEIPT_CHARS_MAX;
+const FILES_CHARS_MAX = 2 * RECEIPT_CHARS_MAX;
 
 /**
  * Returns the usual files from the field `sharedProof` of an answer of the HTTP API, as JSON texts in the order of the
  * request. Verifies nothing: give a file to {@link verifyProof}.
  *
- * @throws {@link ClientError} `proof-invalid` if the value does not have the form of that field.
+ * @throws {@link ClientError} `proof-invalid` if the value does not have the form of that field, or if its files would
+ *   have more than 128 MiB together.
  */
 export function splitSharedProof(sharedProof: unknown): { readonly receipts: string[]; readonly outcomes: string[] } {
-  return cutSharedProof(sharedProof, JSON.stringify);
-}
+  const { data: shared } = sharedProofSchema.safeParse(sharedProof);
+  if (shared === undefined) throw invalidProofError('proof-malformed', 'the field "sharedProof"');
 
-/** Returns the text of the `submission` that has all files of a shared proof. @throws ClientError */
-export function joinSharedProof(sharedProof: unknown): string {
   // Each file repeats the shared parts, so a small answer could fill the memory. [WIRE-54] One file always fits.
   let chars = 0;
-  const { receipts, outcomes } = cutSharedProof(sharedProof, (file) => {
-    if (chars > JOINED_CHARS_MAX)
+  const toText = (file: object): string => {
+    if (chars > FILES_CHARS_MAX)
       throw invalidProofError(
         'proof-malformed',
-        'the field "sharedProof" holds too much for one file; ask for fewer receipts',
+        'the field "sharedProof" holds too much for one file or list; ask for fewer receipts',
       );
     const text = JSON.stringify(file);
     chars += text.length;
     return text;
-  });
-  return `{"kind":"submission","receipts":[${receipts}],"outcomes":[${outcomes}]}`;
-}
-
-function cutSharedProof(sharedProof: unknown, toText: (file: object) => string) {
-  const { data: shared } = sharedProofSchema.safeParse(sharedProof);
-  if (shared === undefined) throw invalidProofError('proof-malformed', 'the field "sharedProof"');
+  };
 
   const receipts = shared.receipts.map((own) => toText({ ...shared.receiptBase, ...own }));
 
   const epochs = [...(shared.receiptBase?.epochs ?? []), ...shared.epochs];
-  const outcomes = shared.outcomePages.map(parsePage).flatMap((page) => {
+  const outcomes = shared.outcomePages.flatMap((answer) => {
+    const page = parsePage(answer);
     if (page === null) throw invalidProofError('proof-malformed', 'the field "outcomePages"');
     return page.outcomes.map((_, offset) => toText(page.proofFileAt(offset, epochs)));
   });
   return { receipts, outcomes };
+}
+
+/** Returns the text of the `submission` that has all files of a shared proof. @throws ClientError */
+export function joinSharedProof(sharedProof: unknown): string {
+  const { receipts, outcomes } = splitSharedProof(sharedProof);
+  return `{"kind":"submission","receipts":[${receipts}],"outcomes":[${outcomes}]}`;
 }

@@ -6,14 +6,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import { asHash, type Hash, type Height, type ReplicaId } from '../../protocol/base/types.ts';
-import {
-  decodeFrame,
-  decodeMessage,
-  encodeBundlePayload,
-  encodeFrame,
-  isRefusal,
-  type WireContext,
-} from '../../protocol/wire/codec.ts';
+import { encodeBundlePayload, encodeFrame } from '../../protocol/wire/codec.ts';
 import type { ReplicaConnection } from '../net/replica-connection.ts';
 import { digestKey } from './digest-key.ts';
 import type { QueuedBundle } from './queue.ts';
@@ -114,12 +107,4 @@ export function signBundle(
     mayBeLost: false,
     refusals: null,
   };
-}
-
-/** Returns the signed transactions from the frame, since the caller may have changed its own bytes. */
-export function signedTransactions({ frame }: InFlightBundle, context: WireContext): readonly Bytes[] {
-  const decoded = decodeFrame(frame);
-  if (isRefusal(decoded)) return [];
-  const message = decodeMessage(decoded, context);
-  return !isRefusal(message) && message.kind === 'submit' ? message.bundle.transactions : [];
 }

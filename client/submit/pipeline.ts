@@ -29,10 +29,8 @@ import type { ClientSigner } from '../../keys/client-key.ts';
 import { isByzantine } from '../../protocol/base/modes.ts';
 import { transferMs } from '../../protocol/base/send-window.ts';
 import { asHeight, type Height, plus } from '../../protocol/base/types.ts';
-import { storedParameters } from '../../protocol/chain/genesis.ts';
 import { controlVerdict, decodeControl, isControl } from '../../protocol/verify/verify.ts';
 import type { BundleAdmission, Receipts } from '../../protocol/wire/client-messages.ts';
-import type { WireContext } from '../../protocol/wire/codec.ts';
 import { ClientError } from '../errors.ts';
 import { Backoff, backoffMs, withJitter } from '../net/backoff.ts';
 import type { ChainView } from '../net/chain-view.ts';
@@ -42,13 +40,7 @@ import { randomSessionId, runAtEndOfTurn } from '../runtime.ts';
 import { digestKey } from './digest-key.ts';
 import type { Prepared } from './find.ts';
 import { ByteWindow, CarrierBalancer } from './flow.ts';
-import {
-  type FinalRefusalCode,
-  type InFlightBundle,
-  type RefusalClaim,
-  signBundle,
-  signedTransactions,
-} from './in-flight.ts';
+import { type FinalRefusalCode, type InFlightBundle, type RefusalClaim, signBundle } from './in-flight.ts';
 import { NearMemberSelector } from './nearest.ts';
 import { type QueuedBundle, SubmitQueue } from './queue.ts';
 import type { CommittedBundle, ReceiptVerifier } from './receipt-verifier.ts';
@@ -637,14 +629,7 @@ export class Pipeline {
 
       const { batch, digest, signedAt } = bundle;
       const { transactions } = batch;
-      const signed = () => signedTransactions(bundle, this.#decodeContext());
-      const result = this.#context.receiptVerifier.verifyReceipt({
-        receipt,
-        digest,
-        transactions,
-        readSignedTransactions: signed,
-        signedAt,
-      });
+      const result = this.#context.receiptVerifier.verifyReceipt({ receipt, digest, transactions, signedAt });
       if (!('refused' in result)) {
         this.#onBundleCommitted(connection, bundle, result);
         continue;
@@ -696,11 +681,6 @@ export class Pipeline {
     this.#refusalBackoff.reset();
 
     for (const [position, waiter] of batch.waiters.entries()) waiter.onCommitted(committed, position);
-  }
-
-  /** Returns lenient limits for decoding, since the bundle may have been signed in an earlier epoch. */
-  #decodeContext(): WireContext {
-    return { sha256: this.#context.crypto.sha256, parameters: storedParameters };
   }
 
   #removeInFlight(bundle: InFlightBundle): void {

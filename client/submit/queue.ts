@@ -2,6 +2,7 @@
 //
 // Like Nagle's algorithm: if nothing is in flight, a transaction leaves at the end of the turn. Otherwise it waits
 // until its bundle is full or a short delay has passed. Only the open bundle has a timer.
+// The queue keeps the bytes and lists that it gets, so they must be the client's own copies (take-bytes.ts).
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Parameters } from '../../protocol/chain/genesis.ts';
@@ -104,7 +105,7 @@ export class SubmitQueue {
    * Queues a separate bundle after all earlier transactions. Throws ClientError:
    * as push, bundle-empty, bundle-too-large.
    */
-  pushBundle(transactions: readonly Bytes[], waiter: Waiter): void {
+  pushBundle(transactions: Bytes[], waiter: Waiter): void {
     if (transactions.length === 0) throw new ClientError('bundle-empty');
 
     let bytes = bundleOverheadBytes;
@@ -118,7 +119,7 @@ export class SubmitQueue {
     this.#throwIfFull(transactions.length, bytes);
 
     if (this.#openBundle !== null) this.#closeOpenBundle();
-    this.#closedBundles.push({ transactions: [...transactions], waiters: [waiter], bytes });
+    this.#closedBundles.push({ transactions, waiters: [waiter], bytes });
     this.#addToTotals(transactions.length, totalBytes(transactions));
     this.#onBundleReady();
   }
@@ -163,9 +164,6 @@ export class SubmitQueue {
 
   checkTransaction(transaction: Bytes): void {
     const { transactionBytesMax } = this.#parameters;
-    // [EXACT-1] JavaScript callers may pass a string or an array, whose items would be converted silently.
-    if (!(transaction instanceof Uint8Array))
-      throw new ClientError('option-invalid', { option: 'transaction', need: 'a Uint8Array' });
     if (transaction.length === 0) throw new ClientError('transaction-empty');
     if (transaction.length > transactionBytesMax)
       throw new ClientError('transaction-too-large', { bytes: transaction.length, transactionBytesMax });

@@ -36,13 +36,7 @@ export interface BundleClaim {
   readonly digest: Hash;
   /** The head that was proven when the bundle was signed. */
   readonly signedAt: number;
-  /** As the caller gave them. */
   readonly transactions: readonly Bytes[];
-  /**
-   * Returns the transactions as signed.
-   * Called only if `transactions` do not fit the proof, since the caller may have changed them.
-   */
-  readonly readSignedTransactions: () => readonly Bytes[];
 }
 
 /** Why a receipt is refused. An honest replica sends no such receipt. */
@@ -71,7 +65,7 @@ export class ReceiptVerifier {
 
   /** Returns the bundle with its fully verified proof, or a refusal. */
   verifyReceipt(claim: BundleClaim): CommittedBundle | { readonly refused: ReceiptRefusal } {
-    const { receipt, digest, transactions, readSignedTransactions, signedAt } = claim;
+    const { receipt, digest, transactions, signedAt } = claim;
     const namesBundle = equalBytes(receipt.digest, digest) && receipt.transactionCount === transactions.length;
     if (!namesBundle) return { refused: 'receipt-other-bundle' };
 
@@ -81,16 +75,18 @@ export class ReceiptVerifier {
     // The proof covers only the transactions' bytes, which an earlier bundle may have had too.
     if (block.header.height <= signedAt) return { refused: 'receipt-other-bundle' };
 
+    if (!this.#provesInclusion(receipt, block, transactions)) return { refused: 'receipt-proof' };
+
     const { firstTransaction, transactionCount, proof } = receipt;
     const checked = { ...block.checked, digest, firstTransaction, transactionCount, proof };
-    const common = { genesis: this.#genesis, crypto: this.#crypto, epochs: this.#epochs, block, receipt: checked };
-    if (this.#provesInclusion(receipt, block, transactions)) return { ...common, transactions };
-
-    // The caller may have changed its bytes since the submission, which is no fault of the replica.
-    const original = readSignedTransactions();
-    return this.#provesInclusion(receipt, block, original)
-      ? { ...common, transactions: original }
-      : { refused: 'receipt-proof' };
+    return {
+      genesis: this.#genesis,
+      crypto: this.#crypto,
+      epochs: this.#epochs,
+      block,
+      receipt: checked,
+      transactions,
+    };
   }
 
   #provesInclusion(

@@ -1,11 +1,12 @@
 // The receipts that `submit` and `submitBundle` return: the proof of a transaction's position in the chain.
 // receipt-verifier.ts has verified the bundle's proof before a receipt exists. A receipt is only a view of that shared
 // proof. The proof of one transaction is derived on demand, in `toJSON`, so that receipts stay cheap at high rates.
+// Bytes are handed out as copies, so nothing that a caller does can spoil the proof.
 
 import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { assert } from '../../protocol/base/assert.ts';
-import type { Hash, Height, WallTime } from '../../protocol/base/types.ts';
+import { asHash, type Hash, type Height, type WallTime } from '../../protocol/base/types.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import {
   buildTransactionReceipt,
@@ -15,6 +16,7 @@ import {
   type VerifyRefusal,
   verifyTransactionReceipt,
 } from '../../protocol/verify/verify.ts';
+import { copyBytes } from '../../protocol/wire/bytes.ts';
 import { positionFormatter } from '../position.ts';
 import type { CommittedBundle } from './receipt-verifier.ts';
 
@@ -52,7 +54,7 @@ export class Receipt {
     return this.#bundle.block.header.time;
   }
   get blockHash(): Hash {
-    return this.#bundle.block.hash;
+    return asHash(copyBytes(this.#bundle.block.hash));
   }
   /** Index in the block, from 0. */
   get index(): number {
@@ -64,27 +66,24 @@ export class Receipt {
   }
   get transaction(): Bytes {
     // The client chose an index within the bundle.
-    return this.#bundle.transactions[this.#position]!;
+    return copyBytes(this.#bundle.transactions[this.#position]!);
   }
 
   /**
    * Returns the receipt as a file. Anyone with the genesis document can check it offline (`synod verify`,
    * `verifyReceipt`).
    * This costs a few hashes for each transaction of the bundle, and a check of the certificate.
-   *
-   * @throws Error if the caller has changed the transaction's bytes since the submission.
    */
   toJSON(): TransactionReceipt {
     const { receipt, genesis, crypto, epochs, transactions } = this.#bundle;
     const file = buildTransactionReceipt(receipt, { genesis, crypto, epochs }, transactions, this.#position);
-    // The receipt was verified on arrival. This fails only if the caller has changed the transaction's bytes since.
     assert(!('refused' in file), 'a receipt was verified before it was handed out');
     return file;
   }
 
   /**
    * Verifies the file again, as a third party would.
-   * Returns undefined if it is invalid, which only changed bytes can cause.
+   * Returns undefined if it no longer counts, such as after the end of its epoch (see `Client.complete`).
    */
   verify(): ProvenTransaction | undefined {
     const { genesis, crypto, epochs, receipt, transactions } = this.#bundle;
@@ -111,11 +110,11 @@ export class BundleReceipt {
     return this.#bundle.block.header.time;
   }
   get blockHash(): Hash {
-    return this.#bundle.block.hash;
+    return asHash(copyBytes(this.#bundle.block.hash));
   }
   /** SHA-256 of the signed payload, which identifies the bundle. */
   get digest(): Hash {
-    return this.#bundle.receipt.digest;
+    return asHash(copyBytes(this.#bundle.receipt.digest));
   }
   /** The index in the block of the bundle's first transaction. */
   get firstIndex(): number {

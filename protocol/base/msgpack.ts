@@ -12,7 +12,7 @@
 // of four billion values, and is refused as `msgpack-truncated` before anything is allocated.
 
 import { Packr, Unpackr } from '#msgpackr';
-import type { Bytes } from '../../crypto/bytes.ts';
+import { type Bytes, isBytes } from '../../crypto/bytes.ts';
 
 /** The values of the subset. Numbers are integers from 0 to 2^53 - 1. */
 export type WireValue = null | boolean | number | string | Bytes | readonly WireValue[];
@@ -237,7 +237,10 @@ function widenLargeIntegers(value: WireValue): Packable {
     if (!Number.isSafeInteger(value) || value < 0) throw new RangeError(`msgpack: ${value} is not in the subset`);
     return value > 0xffff_ffff ? BigInt(value) : value;
   }
-  if (value === null || typeof value !== 'object' || value instanceof Uint8Array) return value;
+  if (value === null || typeof value !== 'object') return value;
+  // msgpackr would write the bytes of another realm as a map.
+  if (isBytes(value))
+    return Object.prototype.isPrototypeOf.call(Uint8Array.prototype, value) ? value : new Uint8Array(value);
 
   let changed: Packable[] | undefined;
   for (let i = 0; i < value.length; i++) {

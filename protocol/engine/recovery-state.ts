@@ -7,7 +7,7 @@
 // A node normally turns to a checkpoint when a peer says that the next block is pruned. An auxiliary of Cheap Paxos
 // never says that (CHP-11). So if blocks below the checkpoint are lost, the state also names the last of them.
 
-import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, isBytes } from '../../crypto/bytes.ts';
 import { leafHash, merkleRoot } from '../../crypto/merkle.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { isByzantine } from '../base/modes.ts';
@@ -55,7 +55,7 @@ export function verifyRecoveryState(
   const limits = { bytesMax: STATE_BYTES_MAX, depthMax: 1, valuesMax: 4 + STATE_CHUNKS };
   const decoded = bytes && decodeMsgpack(bytes, limits);
   const parts: unknown[] = decoded && 'value' in decoded && Array.isArray(decoded.value) ? decoded.value : [];
-  const [signed, headerBytes, ...chunks] = parts.filter((part) => part instanceof Uint8Array);
+  const [signed, headerBytes, ...chunks] = parts.filter(isBytes);
   if (signed === undefined || headerBytes === undefined || chunks.length !== STATE_CHUNKS) return null;
 
   const certificate = decodeCheckpointCertificate(signed);

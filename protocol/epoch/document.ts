@@ -8,7 +8,7 @@
 // The optional fields follow the ten fixed ones, in the order issuers, application, skips, single-operator changes. An
 // absent field takes no bytes, so the decoder recognises each by its type.
 
-import { type Bytes, concat } from '../../crypto/bytes.ts';
+import { type Bytes, concat, isBytes } from '../../crypto/bytes.ts';
 import type { Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import { domainTag, LayoutReader, LayoutWriter } from '../base/layout.ts';
@@ -190,7 +190,7 @@ export function decodeEpoch(sha256: Sha256, bytes: Bytes): EpochDocument | WireR
   const hasApp = optional.some((field) => Array.isArray(field) && typeof field[0] === 'string');
   const hasSkips = optional.some((field) => Array.isArray(field) && Array.isArray(field[0]));
   const hasIssuers = Array.isArray(optional[Number(hasApp) + Number(hasSkips)]);
-  const hasOwnChanges = optional.at(-1) instanceof Uint8Array;
+  const hasOwnChanges = isBytes(optional.at(-1));
   const count = DOCUMENT_FIELDS + Number(hasIssuers) + Number(hasApp) + Number(hasSkips) + Number(hasOwnChanges);
 
   const problem = new FirstError();

@@ -8,7 +8,7 @@
 // The piece does not name its offence. The verifier derives the offence and checks the accused key's signatures, so the
 // accuser need not be trusted. A pair is sorted, so all replicas that saw it produce the same bytes.
 
-import { type Bytes, compareBytes, equalBytes } from '../../crypto/bytes.ts';
+import { type Bytes, compareBytes, equalBytes, isBytes } from '../../crypto/bytes.ts';
 import type { Crypto, Sha256 } from '../../crypto/provider.ts';
 import { assert } from '../base/assert.ts';
 import { encodeMsgpack } from '../base/msgpack.ts';
@@ -101,7 +101,7 @@ const isStatementKind = (kind: string | undefined): kind is StatementKind =>
  */
 export function encodeEvidence({ chainId, epoch, key, first, second, links }: EvidencePiece): Bytes {
   assert(links.length <= EVIDENCE_HEADERS_MAX, 'no more headers than a piece holds');
-  const other = second instanceof Uint8Array ? second : fieldsOf(second);
+  const other = isBytes(second) ? second : fieldsOf(second);
   const bytes = encodeMsgpack([chainId, epoch, key, fieldsOf(first), other, links]);
   assert(bytes.length <= EVIDENCE_BYTES_MAX, 'two statements fit into a piece of evidence');
   return bytes;
@@ -251,7 +251,7 @@ function verifyPiece(piece: EvidencePiece, context: EvidenceContext): ProvenEvid
   const culprit = document.members.find(({ publicKey }) => equalBytes(publicKey, piece.key));
   if (culprit === undefined) return verificationRefusal('sender-unknown', 'evidence', 'key');
 
-  return piece.second instanceof Uint8Array
+  return isBytes(piece.second)
     ? verifyAfterEnd(piece, { control: piece.second, culprit, document, crypto })
     : verifyPair(piece, { other: piece.second, culprit, document, crypto });
 }

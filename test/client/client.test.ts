@@ -13,6 +13,7 @@ import { asHash, asHeight, asReplicaId, asView } from '../../protocol/base/types
 import type { Block } from '../../protocol/chain/block.ts';
 import type * as api from '../../protocol/wire/client-messages.ts';
 import { eventually } from '../support/eventually.ts';
+import { notBytes } from '../support/not-bytes.ts';
 import {
   cluster,
   codeOf,
@@ -216,19 +217,55 @@ t.test('an explicit bundle is ordered in one piece', async (t) => {
   t.equal(await codeOf(client.submit(new Uint8Array(parameters.transactionBytesMax + 1))), 'transaction-too-large');
 });
 
-t.test('no replica is blamed for bytes that the caller changes too early', async (t) => {
-  const { log, replicas, events, connect } = await cluster(t);
-  log.automatic = false;
+t.test('[EXACT-2] the caller may change all bytes that it has given or got', async (t) => {
+  const { log, events, connect } = await cluster(t);
   const client = await connect();
-  const bytes = text('before');
-  const submitted = client.submit(bytes);
-  await eventually('the primary has the bundle', () => replicas[0]!.submitted.length >= 1);
-  bytes.fill(0x78);
-  log.order();
-  const receipt = await submitted;
-  t.equal(textOf(receipt.transaction), 'before', 'what was signed is what is proved');
-  t.ok(receipt.verify());
+  const outbox = new Outbox(client, new FileStorage(`${testdir(t)}/outbox`));
+  const buffer = Buffer.alloc(1);
+  const holding = (letter: string) => buffer.fill(letter);
+  client.publicKey.fill(0);
+
+  const calls = [
+    client.submit(holding('a')),
+    client.submitBundle([holding('b')]),
+    outbox.submit('id', holding('c')),
+  ] as const;
+  holding('x');
+  const [receipt, bundle] = await Promise.all(calls);
+  t.same(mine(log), ['a', 'b', 'c']);
+
+  const { hash, certificate } = client.head();
+  const shown = () => JSON.stringify([receipt, bundle.receipt(0), receipt.position, bundle.digest, client.head()]);
+  const before = shown();
+  const handedOut = [receipt.transaction, receipt.blockHash, bundle.blockHash, bundle.digest];
+  for (const bytes of [...handedOut, hash!, certificate!.signatures[0]!.signature]) bytes.fill(0);
+  t.equal(shown(), before);
+  t.equal(textOf(receipt.verify()!.transaction), 'a');
+
+  const after = { height: 1, hash: Uint8Array.from(log.blocks[0]!.hash) };
+  const stream = client.follow({ after, to: log.blocks.length + 2 });
+  after.hash.fill(0);
+  for await (const block of stream) {
+    block.hash.fill(0);
+    if (block.header.height === log.blocks.length) log.grow(1);
+  }
   t.notOk(events.some((event) => event.startsWith('suspected')));
+});
+
+t.test('[EXACT-2] a client and an outbox order nothing but bytes', async (t) => {
+  const { log, connect } = await cluster(t);
+  const client = await connect();
+  const storage = new FileStorage(`${testdir(t)}/outbox`);
+  const refused = { code: 'option-invalid' };
+  for (const value of notBytes) {
+    await t.rejects(client.submit(value), refused);
+    await t.rejects(client.submitBundle([text('a'), value]), refused);
+    await t.rejects(new Outbox(client, storage).submit('id', value), refused);
+    t.throws(() => client.prepare(value), refused);
+    t.throws(() => client.follow({ after: { height: 1, hash: value } }), refused);
+  }
+  await t.rejects(client.submitBundle(text('a') as never), refused);
+  t.same([mine(log), await storage.get('0:id')], [[], undefined]);
 });
 
 t.test('accepted is only a claim, and committed has a proof', async (t) => {

@@ -63,6 +63,13 @@ t.test('a shared proof has each epoch once, and splits into the separate files',
   t.throws(() => splitSharedProof(undefined), { code: 'proof-invalid' });
 });
 
+t.test('a small shared proof cannot fill the memory', async (t) => {
+  const { receiptBase, receipts } = JSON.parse(answerText({ withReceipts: true, isShared: true })).sharedProof;
+  const longBase = { ...receiptBase, epochs: ['00'.repeat(175_000)] };
+  const shared = { receiptBase: longBase, receipts: Array(6_000).fill(receipts[0]), outcomePages: [], epochs: [] };
+  t.throws(() => splitSharedProof(shared), { code: 'proof-invalid', message: /holds too much/ });
+});
+
 t.test('an answer without its receipts says why, and where they are', async (t) => {
   const longHistory = { proofs: [new Uint8Array(4 << 20)] };
   t.match(JSON.parse(answerText({ withReceipts: true, outcomes: undefined, epochs: longHistory })), {
