@@ -14,6 +14,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { InvalidArgumentError } from 'commander';
 import { z } from 'zod';
 import { toHex } from '../../crypto/bytes.ts';
+import { hidePasswordOf } from '../../crypto/url-passwords.ts';
 import {
   explanationPath,
   LINKS_FOLLOWED_MAX,
@@ -129,7 +130,7 @@ async function fetchSignedExplanations(subject: string, options: Options): Promi
 
   const key = await (options.key === undefined ? loadNodeReaderKey(network) : loadReaderKey(options, network));
   const members = network.epochs.last.members.map(({ name }): Ask => {
-    const http = network.endpoints.find((endpoint) => endpoint.name === name)?.api?.url ?? null;
+    const http = shownUrlOf(network.endpoints.find((endpoint) => endpoint.name === name)?.api);
     const queryOptions = { timeoutMs: options.timeout, isAsked: (each: string) => each === name };
     return async (question) => {
       const answers = await queryMembers(network, key, topicOf(question), answerSchema, queryOptions);
@@ -141,6 +142,8 @@ async function fetchSignedExplanations(subject: string, options: Options): Promi
   const inquiries = await askAll(members, { subject });
   return inquiries.some(({ reply }) => reply.answer !== null) ? inquiries : null;
 }
+
+const shownUrlOf = (api: Endpoint['api'] | undefined): string | null => (api ? hidePasswordOf(api.url) : null);
 
 async function loadCurrentNetwork(options: Options): Promise<Network> {
   const network = findNetwork(options);
@@ -160,7 +163,7 @@ async function fetchExplanation(
   question: ProgressQuestion,
   timeout: number,
 ): Promise<ReplicaReply> {
-  const http = api?.url ?? null;
+  const http = shownUrlOf(api);
   const name = printable(known ?? http ?? 'replica');
   if (api === null) return { http, name, answer: null, problem: 'no-http-api' };
 

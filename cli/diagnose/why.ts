@@ -20,6 +20,7 @@
 // The other files: status.ts prints the same reports as a table, console.ts shows them in a browser, and explain.ts
 // follows one block or transaction.
 
+import { hidePasswordOf } from '../../crypto/url-passwords.ts';
 import { buildConsensusTable } from '../../daemon/inspect/reports/consensus-table.ts';
 import type { Finding, NetworkOverview } from '../../daemon/inspect/reports/feed.ts';
 import { type IncidentList, incidentListSchema, mergeIncidentLists } from '../../daemon/inspect/reports/incidents.ts';
@@ -134,7 +135,7 @@ async function fetchRecentIncidents({ reader, endpoints }: HealthCheck, sinceMs:
   const unsigned = (lists.size > 0 ? [] : endpoints).map(async ({ name, api }) => {
     const answer = api === null ? {} : await api.fetchJsonOrProblem('/v1/incidents', timeoutMs);
     const list = 'json' in answer && incidentListSchema.safeParse(answer.json).data;
-    if (list) lists.set(name ?? api!.url, list);
+    if (list) lists.set(name ?? hidePasswordOf(api!.url), list);
   });
   await Promise.all(unsigned);
 

@@ -11,6 +11,7 @@ import { detectUnknownRecovery } from '../../client/net/epochs.ts';
 import { openWebSocket } from '../../client/net/socket.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
+import { hidePasswordOf } from '../../crypto/url-passwords.ts';
 import { readOwnReaderKey } from '../../daemon/access/local-credentials.ts';
 import { type NetworkOverview, networkOverviewSchema } from '../../daemon/inspect/reports/feed.ts';
 import { nodeDownCodes } from '../../daemon/inspect/reports/own-node.ts';
@@ -27,7 +28,7 @@ import { type Endpoint, findEndpoints, findNetwork, hasOnlyHttpAddresses, type N
 
 export interface HealthCheck extends Pick<Network, 'localNode' | 'endpoints'> {
   readonly overview: NetworkOverview;
-  /** The members' answers, by name. Empty if only HTTP addresses were given. */
+  /** The members' answers, by name. Empty if only HTTP addresses were given. Each `url` is only for display. */
   readonly answers: ReadonlyMap<string, Pick<ReportPoller, 'report' | 'problem' | 'aheadMs' | 'build' | 'url'>>;
   /** For further questions to the members. Absent if only HTTP addresses were given. */
   readonly reader?: { readonly network: Network; readonly key: SecretKey };
@@ -85,17 +86,18 @@ export async function checkNetworkHealth(
 
   // Copy the reports before the watch closes, because a closed poller drops its report.
   const answers = [...watch.pollers].map(
-    ([name, { report, problem, aheadMs, build, url }]) => [name, { report, problem, aheadMs, build, url }] as const,
+    ([name, { report, problem, aheadMs, build, url }]) =>
+      [name, { report, problem, aheadMs, build, url: url && hidePasswordOf(url) }] as const,
   );
+  const silentUrls = [...watch.pollers.values()].flatMap(({ report, url }) => (report === null && url) || []);
   const { localNode, endpoints } = network;
   const checked = { overview, answers: new Map(answers), localNode, endpoints, reader: { network, key } };
   watch.close();
 
   // After a recovery, this host cannot verify the reports of members with new keys. So check for a recovery.
   if (overview.level !== 'well') {
-    const urls = answers.flatMap(([, { report, url }]) => (report === null && url) || []);
     const query = { epochs: network.epochs, crypto: native, openSocket: openWebSocket, timeoutMs: FIRST_ANSWER_MS };
-    if (await detectUnknownRecovery(urls, query)) throw new ClientError('recovery-unknown');
+    if (await detectUnknownRecovery(silentUrls, query)) throw new ClientError('recovery-unknown');
   }
 
   // If the folder's node has itself reported the refusal, its HTTP API knows no more.

@@ -8,13 +8,15 @@
 //   - If the reader has gone, as in `synod follow | head`, `writeLine` throws ReaderGone, which ends the command
 //     quietly.
 //   - If standard output is a file and the disk is full, the partial write is removed and the command fails.
-//   - `printNotice` writes to standard error, so that remarks never mix with the result.
+//   - `printNotice` writes to standard error, so that remarks never mix with the result. It hides the password of
+//     each URL. A result may hold a user's data, and stays exact, so its command must hide the password of an address.
 //   - Colours appear only on a terminal, and only if NO_COLOR is not set.
 
 import { randomInt } from 'node:crypto';
 import { once } from 'node:events';
 import { fstatSync, ftruncateSync, writeSync } from 'node:fs';
 import { escapeControls, jsonForDisplay } from '../../crypto/exact-text.ts';
+import { hideUrlPasswords } from '../../crypto/url-passwords.ts';
 
 export { commandLine, quoteWord } from '../../protocol/base/command-line.ts';
 
@@ -99,7 +101,7 @@ export function printProgress(lines: Lines): void {
 
 /** Writes progress or a remark to standard error, so that a pipe never reads it. */
 export function printNotice(lines: Lines): void {
-  process.stderr.write(renderLines(lines));
+  process.stderr.write(hideUrlPasswords(renderLines(lines)));
 }
 
 /** Writes whole lines to standard error. The caller has escaped their control characters. */

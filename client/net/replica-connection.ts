@@ -19,6 +19,7 @@
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
+import { hidePasswordOf } from '../../crypto/url-passwords.ts';
 import type { ClientSigner } from '../../keys/client-key.ts';
 import { asReplicaId, type Height, type Member, type ReplicaId, type View } from '../../protocol/base/types.ts';
 import { storedParameters } from '../../protocol/chain/genesis.ts';
@@ -217,7 +218,7 @@ export class ReplicaConnection {
     const { name, url, state, suspected, claim, roundTripMs, lastCode } = this;
     return {
       name,
-      url,
+      url: hidePasswordOf(url),
       state,
       suspected,
       claimedHeight: claim?.height ?? null,

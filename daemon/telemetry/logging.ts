@@ -5,11 +5,12 @@
 // only setting that a running node reloads, on SIGHUP.
 //
 // A field may hold the text of a peer or an application. So both formats write each control character and line break of
-// a message or a field as an escape, and no caller has to.
+// a message or a field as an escape, and no caller has to. They also hide the password of each URL.
 
 import { createRequire } from 'node:module';
 import pino, { type Logger } from 'pino';
 import { escapeControls, escapeJsonText } from '../../crypto/exact-text.ts';
+import { hideUrlPasswords } from '../../crypto/url-passwords.ts';
 import { type LogFormat, type LogLevel, loadConfig } from '../config.ts';
 import { LogOutput } from './log-output.ts';
 
@@ -44,6 +45,13 @@ function escapeStrings(_: string, value: unknown): unknown {
   return Object.fromEntries(Object.entries(value).map(([name, each]) => [escapeControls(name), each]));
 }
 
+/** Returns a line of JSON without the password of any URL, such as that of a peer behind a proxy. */
+function withoutPasswords(line: string): string {
+  if (!line.includes('@')) return line;
+  const hide = (_: string, value: unknown) => (typeof value === 'string' ? hideUrlPasswords(value) : value);
+  return `${JSON.stringify(JSON.parse(line, hide))}\n`;
+}
+
 /** Returns a function that formats a line of JSON for people. A node that logs JSON never loads the package. */
 function loadPrettyFormatter(): (line: string) => string {
   const { prettyFactory }: typeof import('pino-pretty') = createRequire(import.meta.url)('pino-pretty');
@@ -64,7 +72,7 @@ export function createLogger({ level, format, member }: LoggingOptions): Flushab
   };
 
   const formatLine = format === 'json' ? escapeJsonText : loadPrettyFormatter();
-  const write = (line: string) => output.write(formatLine(line));
+  const write = (line: string) => output.write(formatLine(withoutPasswords(line)));
   return { logger: pino(options, { write }), flush: () => output.flush() };
 }
 
