@@ -46,3 +46,18 @@ t.test('foreign text adds no line and no control character, in either format', a
   t.notMatch(stdout, /^\s*forged/m);
   t.match(JSON.parse(stdout.split('\n')[0]!), { msg: text, text }, 'a collector gets the exact text');
 });
+
+t.test('no line has the password of a URL, in either format', async (t) => {
+  const script = `
+    import { createLogger } from '${moduleUrl('daemon/telemetry/logging.ts')}';
+    const url = 'wss://north:made-up@south.example:7000';
+    for (const format of ['json', 'pretty']) {
+      const { logger, flush } = createLogger({ level: 'info', format, member: 'north' });
+      logger.warn({ first: 'ws://a:1', url, urls: [url], err: new Error(url) }, url);
+      flush();
+    }`;
+  const { stdout } = await new Program(['--input-type=module', '-e', script], { executable: process.execPath }).ended;
+
+  t.notMatch(stdout, 'made-up');
+  t.has(JSON.parse(stdout.split('\n')[0]!), { first: 'ws://a:1', url: 'wss://north:***@south.example:7000' });
+});

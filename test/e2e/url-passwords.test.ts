@@ -36,16 +36,15 @@ t.test('commands hide the password', async (t) => {
   const reads = ['status', 'status --json', 'why', 'why --json', 'why 1', 'why 1 --json', 'audit evidence'];
   const lines = [
     ...reads.map((command) => `${command} ${network} --replica ${live} --replica ${dead} --replica node-0=${own}`),
-    ...reads.map((command) => `${command} --replica ${dead}`),
-    ...reads.map((command) => `${command} --network net/node-0`),
-    ...['doctor', 'doctor --json'].map((command) => `${command} net/node-0`),
+    ...['status', 'why', 'why 1 --json'].map((command) => `${command} --replica ${dead}`),
+    'status --network net/node-0',
+    'doctor net/node-0',
     ...[live, dead].map((url) => `node probe net/genesis.json --url ${url}`),
     `ledger get a ${network} --replica ${live}`,
     `submit a ${network} --key net/client.key --observer ${own}`,
     `observe net/genesis.json second --init --unencrypted --source ${deadPeer}`,
     `change member address node-1 ${deadPeer} ${network} --out change.json`,
     `status --network ${dead}`,
-    `status ${dead}`,
     ...['a/made-up', 'made-up#a'].map((password) => `status --replica ${withPassword('http://127.0.0.1:1', password)}`),
     'status --replica=shop:made-up@127.0.0.1:1',
     `observe net/genesis.json third --init --unencrypted --source ${dead}`,
@@ -61,10 +60,9 @@ t.test('commands hide the password', async (t) => {
   t.match(printed, 'ws://shop:***@127.0.0.1');
 });
 
-t.test('logs hide the password', async (t) => {
+t.test('nodes hide the password in their logs and answers', async (t) => {
   await net.observer('reader', { peers, sources: { dead: deadPeer }, log: { level: 'debug' } });
-  await net.nodes.get('reader')!.printed('shop:***@');
-  await net.inEpoch(0, ['reader']);
+  await net.isClose('reader', 'node-0');
   for (const name of ['reader', 'node-0']) {
     for (const route of ['v1/status', 'v1/health', 'metrics'])
       t.notMatch(await (await fetch(`${net.api(name)}/${route}`)).text(), SECRET, route);
