@@ -310,8 +310,8 @@ function describeCatchUp({ epoch, sources, supplier, cutOff, state, hasApp, lack
   const far = cutOff.join(', ');
   const step =
     state !== null && !isByzantine(epoch.protocol)
-      ? `before the start: ${far} cannot fetch the application's state: after \`recover accept\`, run \`synod app set-aside --from BACKUP\` there, with a \`backup --with-log\` of ${supplier}; add --force if no quorum has signed that state`
-      : `first: ${far} cannot fetch what ${supplier} has pruned or skipped: restore them again with --history, from a \`backup --with-log\` of ${supplier}, and draft again`;
+      ? `before the start: ${far} cannot fetch the application's state: after \`recover accept\`, run \`synod app set-aside --from BACKUP\` there, with a backup of ${supplier}; add --force if no quorum has signed that state`
+      : `first: ${far} cannot fetch what ${supplier} has pruned or skipped: restore them again with --history, from a backup of ${supplier}, and draft again`;
   return [...lines, step];
 }
 

@@ -132,7 +132,7 @@ export const commandErrors = {
   ],
   'grant-ended': [usage, "the allowlist entry has already expired by the chain's time; give a later `--until`"],
   'grant-not-decided': [failure, 'the grant may still be ordered; check `synod grant list`'],
-  'no-log': [failure, "the node's data directory has no log; check `dataDir` in its config"],
+  'no-log': [failure, "the node's data directory has no log; start the node first, or check `dataDir` in its config"],
   'backup-of-auxiliary': [usage, 'the backup is of an auxiliary of `cheap-paxos`, which has no history to give'],
   'not-a-backup': [usage, 'the directory was not written by `synod backup`, so restoring it could double-sign'],
   'backup-damaged': [
@@ -141,6 +141,7 @@ export const commandErrors = {
   ],
   'backup-without-state': [failure, 'the log is pruned, and the application gives no state; see `synod why`'],
   'backup-conflict': [failure, 'another backup of the node still runs, or a repair has replaced its key; try again'],
+  'original-running': [failure, 'the node that you want to restore or replace still answers; stop it first'],
   'backup-no-room': [failure, "the copy would fill the node's volume; give another `--out`"],
   'backup-unproven': [notProved, 'the backup would not restore; the message says why'],
   'blocks-lost': [

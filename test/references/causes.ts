@@ -226,7 +226,7 @@ const checks: CheckDescriptions = {
   'damage-found': 'Corrupt data was found within the last hour.',
   'scrub-old': 'The node has not checked all of its data for a week.',
   'backup-old':
-    'The last backup is two days old, or a member has none an hour after its start. With an application, only a backup with the log counts.',
+    'The last backup is two days old, or a member has none an hour after its start. A backup without the log does not count.',
 };
 
 const START_NODE = 'start the node, or read its log';
