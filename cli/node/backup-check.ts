@@ -113,7 +113,7 @@ export async function checkBackupData(history: History, onUnproved?: (what: stri
   const { epochsFile, logDir: stored } = dataPaths(dataDir);
   const epochs = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
   const { log: blocks, segments } = readManifest(dataDir) ?? {};
-  if (!blocks) throw unrestorableError('it has no log', 'Make a backup with --with-log.');
+  if (!blocks) throw unrestorableError('it has no log', 'Make a backup, and leave out --without-log.');
   const files = segments?.files ?? [];
   const proved = files.filter(({ isProved }) => history.isNew && isProved).reduce<readonly HeightRange[]>(withGap, []);
 

@@ -191,9 +191,10 @@ function findUnlistedFile(manifest: Manifest, own: readonly string[]): string | 
   return own.find((path) => !listed.has(path) && (files !== undefined || !mayBeInOlderBackup(path)));
 }
 
-async function hasListedHash(data: string, { sha256, files }: Manifest, path: string): Promise<boolean> {
+/** True if the file or folder is as the manifest says. */
+export async function hasListedHash(data: string, { sha256, files }: Manifest, path: string): Promise<boolean> {
   const matches = async (isHashed: typeof isOwnName) =>
-    sha256[path] === (await hashFileTree(data, path, isHashed).catch(ignoreLostFile));
+    path in sha256 && sha256[path] === (await hashFileTree(data, path, isHashed).catch(ignoreLostFile));
   // Up to release 0.5.1, a backup also copied and hashed the foreign files in the node's log.
   return (await matches(isOwnName)) || (files === undefined && (await matches(() => true)));
 }
@@ -340,7 +341,7 @@ export async function openBackupData(path: string, genesis: Genesis) {
   const data = findBackupData(path);
   const manifest = hasManifest(data) ? requireManifest(data) : null;
   if (!manifest?.log)
-    throw notABackupError(`${path} has no log`, 'Give the folder `data` of a `synod backup --with-log`.');
+    throw notABackupError(`${path} has no log`, 'Give the folder `data` of a backup that has the log.');
   if (manifest.chainId !== toHex(genesis.chainId))
     throw notABackupError(`${path} is of another chain`, 'Give a backup of a member of this network.');
   return { dataDir: data, changes: await verifyBackupFiles(data, { withKeys: false }) };

@@ -1,12 +1,12 @@
-// [DMG-14] Decides which numbered backups `synod backup --keep n` deletes, and which number the next one gets.
+// [DMG-14] Decides which numbered backups `synod backup --keep n` deletes, and which the next one builds on.
 //
 // Other nodes and other programs may use the same folder. So a backup is this node's only if its manifest is sound and
 // names this chain and this member, and if it has one of the member's keys. Even then, only the files that the manifest
 // lists are deleted. No link is followed.
 //
-// The newest n complete backups stay. But if the newest backup has a gap, or ends below an older one, the older one may
-// hold the only copy of those blocks. So for each such block, the newest backup that has the block stays too. That
-// backup goes when the node has the block again, or has pruned it.
+// The newest n complete backups stay, and a backup without the log is not complete. But if the newest backup has a gap,
+// or ends below an older one, the older one may hold the only copy of those blocks. So for each such block, the newest
+// backup that has the block stays too. That backup goes when a newer one has the block, or the node has pruned it.
 //
 // Example: with `--keep 2`, block 9,000 is lost between the backups 4 and 5. After backup 7, the folder has the
 // backups 4, 6 and 7.
@@ -15,6 +15,7 @@ import { lstatSync, mkdirSync, rmdirSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
 import { toHex } from '../../crypto/bytes.ts';
+import { dataPaths } from '../../daemon/config.ts';
 import { errnoOf } from '../../keys/errors.ts';
 import { type Gap, gapsWithout, withGap } from '../../protocol/chain/gaps.ts';
 import { deleteDrafts, finishPendingMoves, syncDirectory } from '../../storage/files.ts';
@@ -38,6 +39,7 @@ import {
   type Manifest,
   readManifest,
 } from './backup-folder.ts';
+import type { EarlierBackups } from './backup-segments.ts';
 import { publicKeysOf } from './signed-states.ts';
 
 /** While a numbered backup is being written, this file in its folder has the writer's public key. */
@@ -72,6 +74,18 @@ export function listOwnBackups(out: string, files: NodeFiles): OwnBackup[] {
   });
 }
 
+/** [DMG-18] Chooses the backup to which a new one links. With `--keep 1`, the last one is deleted anyway. */
+export function findEarlierBackups(out: string, keep: number, files: NodeFiles): EarlierBackups {
+  const all = listOwnBackups(out, files)
+    .map(surveyBackup)
+    .flatMap(({ path, manifest: { segments }, isComplete }) =>
+      segments === undefined ? [] : { ...segments, logDir: dataPaths(join(path, DATA_DIRECTORY)).logDir, isComplete },
+    )
+    .reverse();
+  const separate = keep === 1 ? undefined : all.find(({ isComplete }) => isComplete);
+  return { all, separate, linked: all.find((backup) => backup !== separate) };
+}
+
 const missingBlocksOf = ({ gaps, lost = [], to }: BackedUpLog): readonly Gap[] =>
   [...lost, { from: to + 1, to: Number.POSITIVE_INFINITY }].reduce(withGap, gaps);
 
@@ -88,7 +102,7 @@ export function deleteOldBackups(out: string, keep: number, files: NodeFiles): s
   const oldestKept = complete.at(-keep);
   const old = oldestKept === undefined ? [] : own.slice(0, own.indexOf(oldestKept));
 
-  const newestLog = complete.findLast(({ manifest }) => manifest.log)?.manifest.log;
+  const newestLog = complete.at(-1)?.manifest.log;
   let wanted = newestLog ? missingBlocksOf(newestLog) : [];
   const spared: string[] = [];
   for (const backup of own.toReversed()) {
@@ -108,7 +122,8 @@ function surveyBackup(backup: OwnBackup) {
   const { own, folders } = classifyBackupEntries(join(backup.path, DATA_DIRECTORY), { withKeys: true });
   const listed = listManifestFiles(backup.manifest);
   const written = new Set(own.filter((path) => backup.manifest.files === undefined || listed.has(path)));
-  return { ...backup, written, folders, isComplete: [CONFIG_PATH, ...listed].every((path) => written.has(path)) };
+  const isComplete = backup.manifest.log !== null && [CONFIG_PATH, ...listed].every((path) => written.has(path));
+  return { ...backup, written, folders, isComplete };
 }
 
 /** Returns false if other files keep the folder from being deleted. */

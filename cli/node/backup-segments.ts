@@ -1,18 +1,20 @@
 // Gives a new backup the log's segment files, at a cost that follows the day's blocks and not the chain's age.
 //
-// A segment never changes. So if the previous backup has the same segment, the new backup gets a hard link to that
-// copy, and inherits its checks. Each backup is still a whole folder that can be restored alone. The node's own files
-// are never linked, because the backup would share their damage.
+// A segment never changes. So if an earlier backup has the same segment, the new backup gets a hard link to that copy,
+// and inherits its checks. Each backup is still a whole folder that can be restored alone.
 //
-// Linked backups share damage with each other. So each backup hashes a part of the old segments again, and continues
-// where the previous backup stopped. A segment that fails is copied from the node anew. So is one that was damaged
-// already at the node, because the node may have healed it since.
+// [DMG-18] Linked files share their damage. So the link goes to the backup before last, and never to a file of the last
+// backup or of the node. The kept backups then hold two copies of each segment, which they use in turn. A segment that
+// cannot be linked is copied from the node, or from an earlier backup if the node's file is damaged or gone.
 //
-// Example: yesterday's backup has 320 segments, and the node has sealed 10 more. Today's backup links 320, hashes 10 of
-// those again, and copies and verifies the 10 new ones. After 32 days, every old segment has been hashed again.
+// Each backup also hashes a part of its links again, and continues where the linked backup stopped. A segment that
+// fails is copied anew. So is one that was damaged already at the node, because the node may have healed it since.
+//
+// Example: Monday's backup has 320 segments, Tuesday's has 330, and the node has sealed 10 more. Wednesday's backup
+// links Monday's 320, and hashes 10 of those again. It copies 20, and verifies the 10 that Tuesday's has not proved.
 
 import { createHash } from 'node:crypto';
-import { existsSync, linkSync, lstatSync, mkdirSync, rmSync } from 'node:fs';
+import { linkSync, lstatSync, mkdirSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
 import { toHex } from '../../crypto/bytes.ts';
@@ -45,27 +47,52 @@ const segmentSchema = z.object({
 /** The part of a backup's manifest that describes its segments. */
 export const segmentListSchema = z.object({
   files: z.array(segmentSchema),
-  /** The next backup hashes the segments from this height on. */
+  /** The next backup that links to this one hashes the segments from this height on. */
   recheckFrom: z.int(),
 });
 
 export type BackupSegment = z.output<typeof segmentSchema>;
 export type SegmentList = z.output<typeof segmentListSchema>;
 
-export interface PreviousBackup extends SegmentList {
+export interface EarlierBackup extends SegmentList {
   readonly logDir: string;
-  /** True if `--check` follows. It will read the unproved files, and must meet no loss that the manifest lacks. */
-  readonly hashesUnproved: boolean;
 }
 
-interface CopyOptions {
+export interface EarlierBackups {
+  /** The newest first. */
+  readonly all: readonly EarlierBackup[];
+  /** The backup whose files are linked. */
+  readonly linked?: EarlierBackup | undefined;
+  /** The backup with which the new one must share no file. */
+  readonly separate?: EarlierBackup | undefined;
+}
+
+export interface CopyOptions {
   readonly nodeLogDir: string;
   readonly logDir: string;
   /** The names in the node's segment folder, before and after the cut of the engine. */
   readonly names: readonly string[];
-  readonly previous: PreviousBackup | null;
+  readonly earlier: EarlierBackups;
+  /** Present if `--check` follows. The check reads the unproved files, and the blocks from `executedFrom` on. */
+  readonly check?: { readonly executedFrom: number } | undefined;
   /** Throws if the backup may not take this many more bytes. */
   requireRoom(bytes: number): Promise<void>;
+}
+
+export interface CopiedSegments extends SegmentList {
+  /** The files from the node that no earlier backup has. The caller must check them. */
+  readonly unchecked: readonly BackupSegment[];
+  /** The links that were not hashed. */
+  readonly unread: readonly BackupSegment[];
+  /** The files that an earlier backup has supplied, because the node's file is damaged. */
+  readonly damagedAtNode: readonly BackupSegment[];
+}
+
+/** A segment that was sound when earlier backups took it. */
+interface KnownSegment {
+  readonly file: BackupSegment;
+  /** The newest first. */
+  readonly holders: EarlierBackup[];
 }
 
 export const segmentPath = (logDir: string, file: HeightRange): string =>
@@ -82,43 +109,40 @@ export async function hashFile(path: string): Promise<string | null> {
   return hash.digest('hex');
 }
 
-/** Links or copies all segments. The caller must check those in `copied`, which came from the node. */
-export async function copySegments(options: CopyOptions): Promise<SegmentList & { copied: BackupSegment[] }> {
-  const { nodeLogDir, logDir, names, previous } = options;
+/** Links or copies all segments that the node has. */
+export async function copySegments(options: CopyOptions): Promise<CopiedSegments> {
+  const { nodeLogDir, logDir, names, earlier } = options;
   const nodeFolder = segmentFolderOf(nodeLogDir);
-  const earlier = new Map(
-    previous?.files.filter(({ isDamaged }) => !isDamaged).map((file) => [fileNameOf(file), file]),
-  );
-  const rechecked = chooseSegmentsToRecheck(previous);
+  const plan = await planCopies(options);
+  const rechecked = chooseSegmentsToRecheck(earlier.linked);
   mkdirSync(join(logDir, SEGMENTS_FOLDER), { recursive: true, mode: 0o700 });
 
   let files: BackupSegment[] = [];
-  const copied: BackupSegment[] = [];
+  const unchecked: BackupSegment[] = [];
+  const unread: BackupSegment[] = [];
+  const damagedAtNode: BackupSegment[] = [];
   let pruned = parseFileNames(names, 'pruned').at(-1);
-  for (const range of parseFileNames(names)) {
-    // If the node's file is damaged or pruned by now, the previous backup's copy is the better one.
-    const id = await readSegmentId(nodeFolder, range);
-    const old = earlier.get(fileNameOf(range));
-    const isReusable = previous !== null && old !== undefined && (id === null || id === old.id);
-    const isHashDue =
-      old !== undefined && (rechecked.includes(old) || (previous?.hashesUnproved === true && !old.isProved));
-    if (isReusable && (await tryReuseSegment(options, previous, old, isHashDue))) {
-      files.push(old);
+  for (const { range, id, known, isReadByCheck } of plan) {
+    const isHashDue = isReadByCheck || overlaps(rechecked, range);
+    if (known !== undefined && (await tryLinkSegment(options, known, isHashDue))) {
+      files.push(known.file);
+      if (!isHashDue) unread.push(known.file);
       continue;
     }
 
-    await options.requireRoom(await nodeFolder.sizeOf(fileNameOf(range)));
-    const sha256 = await copyFromNode(options, range);
+    let sha256 = await copyFromNode(options, range);
+    if (known !== undefined && sha256 !== known.file.sha256) {
+      const isRescued = await tryCopyFromBackups(options, known);
+      if (isRescued && sha256 !== null) damagedAtNode.push(known.file);
+      sha256 = isRescued ? known.file.sha256 : await copyFromNode(options, range);
+    }
+
     if (sha256 !== null) {
-      const file = {
-        ...range,
-        id: id ?? '',
-        bytes: lstatSync(segmentPath(logDir, range)).size,
-        sha256,
-        isProved: false,
-      };
+      const checked = sha256 === known?.file.sha256 ? known.file : undefined;
+      const bytes = lstatSync(segmentPath(logDir, range)).size;
+      const file = { ...range, id: id ?? '', sha256, isProved: false, ...checked, bytes };
       files.push(file);
-      copied.push(file);
+      if (checked === undefined) unchecked.push(file);
     } else if (parseFileNames(await nodeFolder.list()).every(({ from }) => from > range.to)) {
       // The node has pruned this segment since the cut, so the backup begins above it.
       pruned = range;
@@ -127,7 +151,55 @@ export async function copySegments(options: CopyOptions): Promise<SegmentList & 
   }
 
   if (pruned !== undefined) await createMarkerFile(segmentFolderOf(logDir), fileNameOf(pruned, 'pruned'));
-  return { files, copied, recheckFrom: (rechecked.at(-1)?.to ?? 0) + 1 };
+  return { files, unchecked, unread, damagedAtNode, recheckFrom: (rechecked.at(-1)?.to ?? 0) + 1 };
+}
+
+/** Returns the node's segments, each with its copies in the earlier backups. */
+async function planCopies({ nodeLogDir, names, earlier, check }: CopyOptions) {
+  const knownByName = indexKnownSegments(earlier);
+  const segments = [];
+  for (const range of parseFileNames(names)) {
+    // If the node's file has lost its footer, or is pruned by now, an earlier copy is the better one.
+    const id = await readSegmentId(segmentFolderOf(nodeLogDir), range);
+    const known = knownByName.get(fileNameOf(range));
+    segments.push({ range, id, known: id === null || id === known?.file.id ? known : undefined });
+  }
+
+  // The check also reads the parent of each block that it proves. It must meet no loss that the manifest lacks.
+  const isProved = segments.map(({ known }) => known?.file.isProved === true);
+  return segments.map((segment, i) => ({
+    ...segment,
+    isReadByCheck: check !== undefined && (!isProved[i] || !isProved[i + 1] || segment.range.to >= check.executedFrom),
+  }));
+}
+
+/** Returns the newest sound version of each segment, by its file name. */
+function indexKnownSegments({ all }: EarlierBackups): Map<string, KnownSegment> {
+  const knownByName = new Map<string, KnownSegment>();
+  for (const backup of all)
+    for (const file of backup.files.filter(({ isDamaged }) => !isDamaged)) {
+      const known = knownByName.get(fileNameOf(file)) ?? { file, holders: [] };
+      if (known.file.sha256 === file.sha256) known.holders.push(backup);
+      knownByName.set(fileNameOf(file), known);
+    }
+  return knownByName;
+}
+
+/** Adds the segments of earlier backups that have `lost` blocks, and whose files the node lacks. Returns them. */
+export async function addMissingSegments(
+  options: CopyOptions,
+  files: readonly HeightRange[],
+  lost: readonly HeightRange[],
+): Promise<BackupSegment[]> {
+  const added: BackupSegment[] = [];
+  if (lost.length === 0) return added;
+
+  for (const known of indexKnownSegments(options.earlier).values()) {
+    const { file } = known;
+    if (!overlaps(lost, file) || overlaps(files, file) || overlaps(added, file)) continue;
+    if ((await tryLinkSegment(options, known, true)) || (await tryCopyFromBackups(options, known))) added.push(file);
+  }
+  return added;
 }
 
 /** Deletes the backup's files that have none of the `sealed` heights, and returns the others. */
@@ -136,9 +208,9 @@ export function removeUnusedSegments(logDir: string, files: readonly BackupSegme
   return files.filter((file) => overlaps(sealed, file));
 }
 
-function chooseSegmentsToRecheck(previous: SegmentList | null): BackupSegment[] {
-  if (previous === null) return [];
-  const { files, recheckFrom } = previous;
+function chooseSegmentsToRecheck(linked: SegmentList | undefined): BackupSegment[] {
+  if (linked === undefined) return [];
+  const { files, recheckFrom } = linked;
   const count = Math.min(RECHECKED_MAX, Math.max(RECHECKED_MIN, Math.ceil(files.length * RECHECKED_SHARE)));
   const done = files.filter(({ from }) => from < recheckFrom);
   return [...files.slice(done.length), ...done].slice(0, count);
@@ -150,23 +222,45 @@ async function readSegmentId(folder: SegmentFolder, range: HeightRange): Promise
   return footer === undefined ? null : toHex(footer.hash);
 }
 
-/** Returns false if the previous backup's copy is missing or damaged. */
-async function tryReuseSegment(options: CopyOptions, previous: PreviousBackup, file: BackupSegment, isDue: boolean) {
-  const source = segmentPath(previous.logDir, file);
-  const target = segmentPath(options.logDir, file);
-  const entry = lstatSync(source, { throwIfNoEntry: false });
+const statSegment = ({ logDir }: EarlierBackup, file: HeightRange) =>
+  lstatSync(segmentPath(logDir, file), { bigint: true, throwIfNoEntry: false });
 
-  if (entry?.isFile() && entry.size === file.bytes) {
-    const isLinked = tryLink(source, target);
-    if (isLinked && !isDue) return true;
-    if (!isLinked) await options.requireRoom(entry.size).then(() => copyReadableBytes(source, target));
-    if ((await hashFile(target)) === file.sha256) return true;
+/** Returns false if the linked backup has no sound copy of its own, or if the file system has no hard links. */
+async function tryLinkSegment({ earlier, logDir }: CopyOptions, { file, holders }: KnownSegment, isHashDue: boolean) {
+  const { linked, separate } = earlier;
+  if (linked === undefined || !holders.includes(linked)) return false;
+
+  // Two backups share a file after `--keep 1`, after the one between them was deleted, or up to release 0.6.0.
+  const entry = statSegment(linked, file);
+  if (entry !== undefined && separate !== undefined && entry.ino === statSegment(separate, file)?.ino) return false;
+
+  const source = segmentPath(linked.logDir, file);
+  const target = segmentPath(logDir, file);
+  if (entry?.isFile() && entry.size === BigInt(file.bytes)) {
+    if (!tryLink(source, target)) return false;
+    if (!isHashDue || (await hashFile(target)) === file.sha256) return true;
     rmSync(target);
   }
 
   printNotice(
     `${source} is damaged, and older backups may share that file; the new backup gets its own copy [backup-damaged]`,
   );
+  return false;
+}
+
+/** Returns false, and leaves no file, if no earlier backup has a sound copy. */
+async function tryCopyFromBackups({ logDir, requireRoom }: CopyOptions, { file, holders }: KnownSegment) {
+  const target = segmentPath(logDir, file);
+  for (const holder of holders) {
+    rmSync(target, { force: true });
+    const source = segmentPath(holder.logDir, file);
+    if (!statSegment(holder, file)?.isFile() || (await hashFile(source)) !== file.sha256) continue;
+
+    await requireRoom(file.bytes);
+    await copyReadableBytes(source, target);
+    if ((await hashFile(target)) === file.sha256) return true;
+  }
+  rmSync(target, { force: true });
   return false;
 }
 
@@ -180,15 +274,19 @@ function tryLink(source: string, target: string): boolean {
   }
 }
 
-/** Returns the copy's SHA-256, or null if the node no longer has the file. */
-async function copyFromNode({ nodeLogDir, logDir }: CopyOptions, range: HeightRange): Promise<string | null> {
-  const source = segmentPath(nodeLogDir, range);
+/** Returns the copy's SHA-256, or null if the node no longer has the file, or its disk cannot open the file. */
+async function copyFromNode({ nodeLogDir, logDir, requireRoom }: CopyOptions, range: HeightRange) {
+  const nodeFolder = segmentFolderOf(nodeLogDir);
   const target = segmentPath(logDir, range);
+  await requireRoom(await nodeFolder.sizeOf(fileNameOf(range)));
   try {
-    await copyReadableBytes(source, target);
+    await copyReadableBytes(segmentPath(nodeLogDir, range), target);
   } catch (error) {
-    if (existsSync(source)) throw error;
-    return null;
+    // If the node's file opens, the error is one of the backup's volume.
+    const source = await nodeFolder.open(fileNameOf(range));
+    if (source === undefined) return null;
+    await source.close();
+    throw error;
   }
   return hashFile(target);
 }

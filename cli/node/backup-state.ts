@@ -1,4 +1,4 @@
-// Gets a snapshot of the application's state for `synod backup --with-log`.
+// Gets a snapshot of the application's state for `synod backup`.
 //
 // If the node runs, the snapshot is downloaded from it, as a peer would do in state sync. If the node is stopped, this
 // file starts the application on the node's state, and holds the folder's lock so that the node cannot start

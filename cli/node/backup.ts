@@ -6,11 +6,12 @@
 // matter (REC-7).
 //
 // A backup has the layout of a node's directory: config, genesis document, party files, keys, the records of the
-// tokens, epoch proofs and evidence. With `--with-log` it also has the log and a snapshot of the application. The
-// replica may run meanwhile, and no passphrase is needed.
+// tokens, epoch proofs, evidence, the log and a snapshot of the application. The replica may run meanwhile, and no
+// passphrase is needed. `--without-log` leaves the last two out, and such a backup never counts as the node's backup.
 //
 // The invariants:
 //   - The folder is written completely or not at all, and `--keep n` always leaves the newest n complete backups.
+//   - With `--keep` 2 or more, the newest two backups share no file, so one damaged sector spoils only one of them.
 //   - A lost block fails no backup. The backup has all sound blocks, and names the lost ones (lost-blocks.ts).
 //   - The snapshot is chosen first, and the log is cut afterwards, so that the log reaches the snapshot. A backup that
 //     could not rebuild the application is refused, unless `pruneWithoutSnapshots` is set.
@@ -24,15 +25,16 @@
 // backup with the code that backup-app.ts chooses, backup-rotation.ts deletes old ones, backup-folder.ts and
 // backup-files.ts read one, backup-lock.ts keeps two backups apart, and restore.ts restores one.
 
-import { chmodSync, copyFileSync, existsSync, mkdirSync, readdirSync, statSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, statSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
 import { withLastStartedApp } from '../../daemon/access/local-credentials.ts';
 import { TokenStore } from '../../daemon/access/tokens.ts';
 import { dataPaths, fileBytesMax, hasApp, type NodeConfig, recoveriesFile } from '../../daemon/config.ts';
 import { describeDamage, remedyFor } from '../../daemon/inspect/why/damage.ts';
+import { readBackupNote } from '../../daemon/node/backup-note.ts';
 import { readDiskSpace } from '../../daemon/node/disk.ts';
 import { hasNodeEverRun } from '../../daemon/node/node-keys.ts';
 import { driverNameOf } from '../../daemon/process/project-files.ts';
@@ -47,19 +49,20 @@ import { isAuxiliaryIn } from '../../protocol/base/modes.ts';
 import { printable } from '../../protocol/base/printable.ts';
 import { asEpoch } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
-import { withGap } from '../../protocol/chain/gaps.ts';
+import { type Gap, withGap } from '../../protocol/chain/gaps.ts';
 import { epochOfLog } from '../../protocol/engine/begin-epoch.ts';
 import { isWriteAhead } from '../../storage/damage/engine-files.ts';
 import { describeStorageDamage, errorMessageOf, isDamage, StorageError } from '../../storage/errors.ts';
 import { fillFolderAtomically, listFolderContent } from '../../storage/files.ts';
 import { createMarkerFile } from '../../storage/segments/catalog.ts';
 import { segmentFolderOf } from '../../storage/segments/folder.ts';
-import { fileNameOf, parseFileNames } from '../../storage/segments/names.ts';
+import { fileNameOf, intersect, overlaps, parseFileNames } from '../../storage/segments/names.ts';
+import { segmentDamageError } from '../../storage/segments/segment-file.ts';
 import { guardConfig } from '../shared/config-guard.ts';
 import { dropRootToNodeUser } from '../shared/drop-root.ts';
 import { loadEpochs } from '../shared/epochs-file.ts';
 import { CommandError, usageError } from '../shared/errors.ts';
-import { parseJsonText, readTextFile } from '../shared/input-files.ts';
+import { parseJsonText, readBoundedFile, readTextFile } from '../shared/input-files.ts';
 import { inspectKeyFile } from '../shared/key-files.ts';
 import { nodeArgument, readNodeConfig } from '../shared/network.ts';
 import {
@@ -74,11 +77,11 @@ import {
 } from '../shared/network-files.ts';
 import { loadNodeFiles, type NodeFiles } from '../shared/node-files.ts';
 import type { OptionsOf } from '../shared/options.ts';
-import { printNotice, writeLine } from '../shared/output.ts';
+import { commandLine, printNotice, writeLine } from '../shared/output.ts';
 import { createFile, PRIVATE } from '../shared/output-files.ts';
 import { keepPartyFiles, partyRecordPathOf, readKeptPartyFiles } from '../shared/party-record.ts';
 import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
-import { integerParser } from '../shared/values.ts';
+import { integerParser, parseDuration } from '../shared/values.ts';
 import {
   type AppChoice,
   appArgumentOption,
@@ -96,6 +99,7 @@ import {
   describeBlocks,
   describeOutcomes,
   extentOf,
+  hasListedHash,
   isAuxiliaryBackup,
   lowestHeightIfHealed,
   openBackup,
@@ -105,15 +109,30 @@ import {
 } from './backup-folder.ts';
 import { withBackupLock } from './backup-lock.ts';
 import { pinLog } from './backup-log.ts';
-import { deleteOldBackups, listOwnBackups, withNextBackupFolder } from './backup-rotation.ts';
-import { copySegments, type PreviousBackup, removeUnusedSegments } from './backup-segments.ts';
+import {
+  deleteOldBackups,
+  findEarlierBackups,
+  listOwnBackups,
+  type OwnBackup,
+  withNextBackupFolder,
+} from './backup-rotation.ts';
+import {
+  addMissingSegments,
+  type CopyOptions,
+  copySegments,
+  type EarlierBackups,
+  removeUnusedSegments,
+} from './backup-segments.ts';
 import { type SnapshotConsumer, withAppSnapshot } from './backup-state.ts';
 import { recordBackup } from './doctor/backup.ts';
+import { assertKeyFileSound } from './key-check.ts';
 import {
   blocksLostError,
+  describeHeights,
   describeLostBlocks,
   isSegmentDamaged,
   listLostBlocks,
+  type SalvagedLog,
   withSalvagedLog,
 } from './lost-blocks.ts';
 import { describeRestoreNeeds } from './restore-advice.ts';
@@ -125,9 +144,9 @@ const define = () =>
   new Command('backup')
     .summary('back up a node, in a form that cannot double-sign')
     .description(
-      "Back up a node's config, keys, tokens and evidence. The blocks and the application's state are included only if " +
-        'you give --with-log; "log" means the block store here. The node may be running. Unlike a plain copy, the ' +
-        'backup cannot double-sign, because a restored replica begins without a vote (see `synod restore`).',
+      "On success, you have a backup from which `synod restore` brings back this node's keys, tokens, evidence, " +
+        "blocks and application's state. The node may be running. Unlike a plain copy, the backup cannot " +
+        'double-sign, because a restored replica begins without a vote.',
     )
     .addArgument(nodeArgument())
     .option(
@@ -135,21 +154,30 @@ const define = () =>
       'write the backup into this new or empty directory; with --keep, the directory that holds the numbered ' +
         'backups; required unless you only check an existing backup',
     )
-    .option(
-      '--with-log',
-      "also back up the blocks (the log) and the application's state; without them, a restored node must fetch " +
-        'both from other nodes',
+    .addOption(
+      new Option(
+        '--without-log',
+        "leave out the blocks (the log) and the application's state, which a restored node must then fetch from " +
+          "other nodes; such a backup never counts as the node's backup",
+      ).conflicts(['withLog', 'keep', 'check', 'ifOlderThan']),
     )
+    .addOption(new Option('--with-log', 'the default').hideHelp())
     .option(
       '--keep <n>',
       "rotate backups: write a new numbered backup below --out, and delete all but this node's newest n; an older " +
-        'backup stays if it has a block that the newer ones have lost; old blocks are hard links to the previous backup (an incremental backup); implies --with-log',
+        'backup stays if it has a block that the newer ones have lost; old blocks are hard links to the backup ' +
+        'before last, so with 2 or more, one damaged sector never spoils all backups',
       integerParser(1, 10_000),
     )
     .option(
+      '--if-older-than <duration>',
+      "do nothing, and print nothing, if this node's last backup is younger than this, such as 12h",
+      parseDuration,
+    )
+    .option(
       '--check [backup]',
-      'test that a backup would restore; `--check PATH` tests an existing backup and writes none; `--out DIR ' +
-        '--check` writes a new backup with its blocks, and tests what the previous backup has not proved',
+      'test that a backup would restore; `--check PATH` reads all of an existing backup and writes none; `--out DIR ' +
+        '--check` tests the new backup, and names the linked blocks that it has not read again',
     )
     .addOption(
       appOption(
@@ -191,21 +219,44 @@ export const backupCommand = () => define().action(runBackup);
  * restoring the backup now would leave the network without a quorum.
  */
 async function runBackup(node: string | undefined, options: Options): Promise<void> {
-  const { out, keep, check } = options;
+  const { out, keep, check, ifOlderThan } = options;
   const application = parseAppFlags(options);
 
-  if (typeof check === 'string' && (out ?? keep) === undefined) return checkExistingBackup(check, node, application);
+  const isCheckOnly = typeof check === 'string' && (out ?? keep ?? ifOlderThan) === undefined;
+  if (isCheckOnly) return checkExistingBackup(check, node, application);
   if (out === undefined || typeof check === 'string' || application !== null)
     throw usageError('give --out DIR for a new backup, or only --check BACKUP for one that exists');
 
   const config = readNodeConfig(node);
   dropRootToNodeUser(config, resolve(out));
-  await withBackupLock(config, () => writeBackup(node, out, options));
+  await withBackupLock(config, async () => {
+    if (ifOlderThan === undefined || !hasBackupYoungerThan(config, ifOlderThan)) await writeBackup(node, out, options);
+  });
+}
+
+/** A backup with a date in the future has an unknown age. */
+function hasBackupYoungerThan(config: NodeConfig, ageMsMax: number): boolean {
+  const note = readBackupNote(config);
+  return note !== null && note.at <= Date.now() && Date.now() - note.at < ageMsMax;
+}
+
+/** How a backup gets its log. */
+interface LogPlan {
+  readonly earlier: EarlierBackups;
+  readonly isChecked: boolean;
+}
+
+/** What a new backup holds of the log and the state. */
+interface BackupContent {
+  readonly words: string;
+  /** The blocks in linked files that this command has not read. */
+  readonly unread: readonly Gap[];
 }
 
 async function writeBackup(node: string | undefined, out: string, options: Options): Promise<void> {
-  const { keep, check } = options;
-  const withLog = (options.withLog ?? keep ?? check) !== undefined;
+  const { keep } = options;
+  const withLog = options.withoutLog !== true;
+  const isChecked = options.check === true;
   const own = await loadNodeFiles(node);
   const files = { ...own, config: withLastStartedApp(own.config) };
   const { config } = files;
@@ -213,23 +264,28 @@ async function writeBackup(node: string | undefined, out: string, options: Optio
     throw new CommandError({
       code: 'no-log',
       sentence: `${config.logDir} holds no log`,
-      remedy: 'Start the node first, or leave out --with-log.',
+      remedy: 'Start the node first. To save only its keys and settings, give --out DIR --without-log.',
     });
 
-  if (keep !== undefined) deleteOldBackups(out, keep, files);
-  const previous = keep === undefined ? null : findPreviousBackup(out, files, check === true);
+  await assertKeyFilesSound(files, keep === undefined ? [] : listOwnBackups(out, files));
   if (keep === undefined) await requireEmptyDirectory(resolve(out));
-  let content = hasApp(config) ? "without its log and its application's state" : 'without its log';
+  else deleteOldBackups(out, keep, files);
 
   const damage = new DamageRecord(config.dataDir);
   const unsound = findSigningRecordProblem(config.dataDir);
   if (unsound !== undefined) await damage.recordDamage('signed-states', unsound);
   for (const each of damage.all) if (!each.isHealed) printNotice(`${describeDamage(each, config.member)} [damaged]`);
 
+  let content: BackupContent = {
+    words: hasApp(config) ? "without its log and its application's state" : 'without its log',
+    unread: [],
+  };
   const writeInto = async (folder: string): Promise<string> => {
+    // Look only now, because the claim of the folder may have completed a killed backup.
+    const earlier = keep === undefined ? { all: [] } : findEarlierBackups(out, keep, files);
     await fillFolderAtomically(resolve(folder), async (draft) => {
-      content = (await copyNodeFiles(files, draft, withLog, previous)) ?? content;
-      if (check === true) await checkBackupFolder(await openBackup(draft), config, { isNew: true });
+      content = (await copyNodeFiles(files, draft, withLog ? { earlier, isChecked } : null)) ?? content;
+      if (isChecked) await checkBackupFolder(await openBackup(draft), config, { isNew: true });
       else await checkSnapshot(files, draft);
     }).catch(async (error) => {
       if (isDamage(error)) await recordLogDamage(config, [error]);
@@ -244,19 +300,36 @@ async function writeBackup(node: string | undefined, out: string, options: Optio
   if (lost.length > 0) printNotice(`${describeLostBlocks(lost)}: ${remedyFor('log')} [blocks-lost]`);
   for (const path of spared) printNotice(`${path} is kept, because it has blocks that the newer backups lack`);
 
-  await writeLine(
-    `${directory}: ${config.member}, ${content}, in quarantine${check === true ? '; it would restore' : ''}`,
-  );
-  if (check === true) await writeLine(describeRestoreNeeds(await openBackup(directory)));
+  const verdict = isChecked ? describeCheck(directory, content.unread) : '';
+  await writeLine(`${directory}: ${config.member}, ${content.words}, in quarantine${verdict}`);
+  if (isChecked) await writeLine(describeRestoreNeeds(await openBackup(directory)));
 
   try {
-    recordBackup(config, withLog);
+    if (withLog) recordBackup(config);
   } catch {
     printNotice(`the backup is complete, but \`synod doctor\` will not know: ${config.dataDir} is not writable`);
   }
 
   const problem = await findQuorumLossError(files);
   if (problem !== null) printNotice(`do not restore it now: ${problem.message} [${problem.code}]`);
+}
+
+/** [DMG-18] Returns the words for a new backup that has passed its check. They vouch only for what was read. */
+function describeCheck(directory: string, unread: readonly Gap[]): string {
+  if (unread.length === 0) return '; it would restore';
+  const command = commandLine`synod backup --check ${directory}`;
+  return `; what was read would restore; not read: blocks ${describeHeights(unread)}, which an earlier check has proved (\`${command}\` reads all)`;
+}
+
+/** [DMG-19] A running node never reads its key file again, so a damaged one would replace every sound copy. */
+async function assertKeyFilesSound({ config, keys }: NodeFiles, backups: readonly OwnBackup[]): Promise<void> {
+  const copies: string[] = [];
+  for (const { path, manifest } of backups)
+    for (const name of [REPLICA_KEY_FILE, NEXT_KEY_FILE, CLIENT_KEY_FILE])
+      if (await hasListedHash(join(path, DATA_DIRECTORY), manifest, `../${name}`)) copies.push(join(path, name));
+
+  const clientKeys = [join(dirname(config.file), CLIENT_KEY_FILE)].filter(existsSync);
+  for (const path of [...keys.map((key) => key.path), ...clientKeys]) await assertKeyFileSound(path, copies);
 }
 
 /** [REC-41] Without an application that the person has named, proves the blocks, and then fails. */
@@ -281,32 +354,18 @@ async function recordLogDamage({ dataDir, logDir }: NodeConfig, findings: readon
     await new DamageRecord(dataDir).recordDamage('log', describeStorageDamage(findings[0]));
 }
 
-/** Returns this member's newest numbered backup that lists its segments, or null. */
-function findPreviousBackup(out: string, files: NodeFiles, hashesUnproved: boolean): PreviousBackup | null {
-  for (const { path, manifest } of listOwnBackups(out, files).reverse()) {
-    const { logDir } = dataPaths(join(path, DATA_DIRECTORY));
-    if (manifest.segments !== undefined) return { ...manifest.segments, logDir, hashesUnproved };
-  }
-  return null;
-}
-
-/** Returns what the backup holds of the log and the state, in words. Null without a log. */
-async function copyNodeFiles(
-  files: NodeFiles,
-  draft: string,
-  withLog: boolean,
-  previous: PreviousBackup | null,
-): Promise<string | null> {
+/** Without a plan, leaves the log out, and returns null. */
+async function copyNodeFiles(files: NodeFiles, draft: string, plan: LogPlan | null): Promise<BackupContent | null> {
   const { config, genesis, keys } = files;
   const folder = join(draft, DATA_DIRECTORY);
   const data = dataPaths(folder);
   mkdirSync(folder, { recursive: true, mode: 0o700 });
 
-  const history = withLog ? await copyLogAndAppState(files, folder, previous) : null;
+  const history = plan && (await copyLogAndAppState(files, folder, plan));
 
-  copyFileSync(config.genesis, join(draft, GENESIS_FILE));
+  copySmallFile(config.genesis, join(draft, GENESIS_FILE));
   const recoveries = recoveriesFile(config.genesis);
-  if (existsSync(recoveries)) copyFileSync(recoveries, recoveriesFile(join(draft, GENESIS_FILE)));
+  if (existsSync(recoveries)) copySmallFile(recoveries, recoveriesFile(join(draft, GENESIS_FILE)));
   await keepPartyFiles(join(draft, GENESIS_FILE), readKeptPartyFiles(config.genesis));
   if (history === null) {
     await copyProofFiles(config, folder);
@@ -316,7 +375,7 @@ async function copyNodeFiles(
 
   for (const { path, signState, owner } of keys) {
     const copy = join(draft, path === config.key ? REPLICA_KEY_FILE : NEXT_KEY_FILE);
-    copyKeyFile(path, copy);
+    copySmallFile(path, copy, PRIVATE);
     // A backup does not hold the lock of the data folder, so `node repair --new-key` may have run meanwhile.
     if (inspectKeyFile(copy).publicKey !== toHex(owner.publicKey))
       throw new CommandError({
@@ -333,7 +392,7 @@ async function copyNodeFiles(
 
   // Copy a founder's client key too, because it may hold a grant.
   const clientKey = join(dirname(config.file), CLIENT_KEY_FILE);
-  if (existsSync(clientKey)) copyKeyFile(clientKey, join(draft, CLIENT_KEY_FILE));
+  if (existsSync(clientKey)) copySmallFile(clientKey, join(draft, CLIENT_KEY_FILE), PRIVATE);
 
   writeConfigSchema(draft);
   const file = join(draft, CONFIG_FILE);
@@ -355,12 +414,12 @@ async function copyNodeFiles(
   // The party files have signatures instead, and their damage must not stop a restore.
   roots.delete(partyRecordPathOf(`../${GENESIS_FILE}`));
   await writeManifest(folder, manifest, [...roots]);
-  return history && `with its log (${describeBlocks(history.log)})${history.state}`;
+  return history && { words: `with its log (${describeBlocks(history.log)})${history.state}`, unread: history.unread };
 }
 
-function copyKeyFile(source: string, target: string): void {
-  copyFileSync(source, target);
-  chmodSync(target, PRIVATE);
+/** Writes the bytes anew, because the system's own copy may share its sectors with the source. */
+function copySmallFile(source: string, target: string, mode?: number): void {
+  createFile(target, readBoundedFile(source, fileBytesMax), mode);
 }
 
 /**
@@ -373,7 +432,7 @@ async function copyProofFiles({ dataDir }: NodeConfig, to: string, names = ['epo
 }
 
 /** Copies the state, and the log of the moment after it. Refuses if the two cannot rebuild the ledger. */
-async function copyLogAndAppState(files: NodeFiles, folder: string, previous: PreviousBackup | null) {
+async function copyLogAndAppState(files: NodeFiles, folder: string, { earlier, isChecked }: LogPlan) {
   const { config, genesis } = files;
   const { logDir, epochsFile } = dataPaths(folder);
   const copySnapshotAndLog = async (...[offer, chunks, readBatch]: Parameters<SnapshotConsumer<unknown>>) => {
@@ -400,22 +459,29 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, previous: Pr
       pinned.close();
     }
 
-    const requireRoom = (bytes: number) => requireFreeSpace(config, folder, bytes);
-    const names = pinned.segmentNames;
-    const segments = await copySegments({ nodeLogDir: config.logDir, logDir, names, previous, requireRoom });
-    return { offer, segments, unreadable, sealedBefore: pinned.sealedBefore };
+    const snapshotHeight = typeof offer === 'string' ? 0 : offer.height;
+    const executedFrom = host === null ? Number.POSITIVE_INFINITY : snapshotHeight;
+    const options: CopyOptions = {
+      nodeLogDir: config.logDir,
+      logDir,
+      names: pinned.segmentNames,
+      earlier,
+      check: isChecked ? { executedFrom } : undefined,
+      requireRoom: (bytes) => requireFreeSpace(config, folder, bytes),
+    };
+    return { offer, options, segments: await copySegments(options), unreadable, sealedBefore: pinned.sealedBefore };
   };
 
   // An auxiliary runs no application (CHP-10).
   const isAuxiliary = isAuxiliaryIn(loadNodeEpochs(files).last, config.member);
   const host = isAuxiliary ? null : createAppHost(config);
-  const { offer, segments, unreadable, sealedBefore } = await (host === null
+  const { offer, options, segments, unreadable, sealedBefore } = await (host === null
     ? copySnapshotAndLog('empty')
     : withAppSnapshot(files, host, copySnapshotAndLog));
 
   const epochs = loadEpochs(genesis, existsSync(epochsFile) ? epochsFile : undefined);
-  const copy = { genesis, epochs, logDir, segments: segments.copied, unreadable };
-  const { log, sealed, findings } = await withSalvagedLog(copy, async ({ log, recovered, lost, findings }) => {
+  const copy = { genesis, epochs, logDir, segments: segments.unchecked, unreadable };
+  const surveyLog = async ({ log, recovered, lost, findings, isRebuilt }: SalvagedLog) => {
     // [DMG-11] The copy would lose the segments above its head.
     if (log.head < sealedBefore && (await log.findSegmentsAboveHead()) > 0)
       throw new StorageError('storage-damaged', { kind: 'engine', why: 'it lacks its state until the repair ends' });
@@ -426,14 +492,28 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, previous: Pr
     const last = await log.readDecided(log.head);
     const time = (last && decodeHeader(last.bytes.header)?.time) ?? null;
     const extent = extentOf(log, listLostBlocks(log, config.logDir).reduce(withGap, lost));
-    return { log: { ...extent, time }, sealed: log.sealed, findings };
-  });
-  await recordLogDamage(config, findings);
+    return { log: { ...extent, time }, sealed: log.sealed, lost, findings, isRebuilt };
+  };
+  const ofNode = await withSalvagedLog(copy, surveyLog);
+  const replaced = segments.damagedAtNode.map((file) => segmentDamageError(file, 'it differs from its backup', file));
+  await recordLogDamage(config, [...ofNode.findings, ...replaced]);
+
+  // [DMG-18] Only the engine can tell a file that is gone from one that was pruned.
+  const missing = ofNode.isRebuilt ? [] : ofNode.lost.flatMap((gap) => intersect(ofNode.sealed, gap));
+  const added = await addMissingSegments(options, segments.files, missing);
+  const { log, sealed, findings } = added.length === 0 ? ofNode : await withSalvagedLog(copy, surveyLog);
+  const rescued = [...segments.damagedAtNode, ...added].reduce<readonly Gap[]>(withGap, []);
+  if (rescued.length > 0)
+    printNotice(
+      `blocks ${describeHeights(rescued)} come from an earlier backup, because the node's files are damaged or gone [damaged]`,
+    );
+
   // No record tells how many blocks the end of the log had.
   if (unreadable.some(isWriteAhead))
     printNotice(`the disk cannot read all of the last writes, so blocks above ${log.to} may be lost [blocks-lost]`);
 
-  const segmentFiles = removeUnusedSegments(logDir, segments.files, sealed).map((file) =>
+  const allFiles = [...segments.files, ...added].sort((a, b) => a.from - b.from);
+  const segmentFiles = removeUnusedSegments(logDir, allFiles, sealed).map((file) =>
     isSegmentDamaged(file, findings) ? { ...file, isProved: false, isDamaged: true } : file,
   );
 
@@ -444,6 +524,7 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, previous: Pr
   return {
     log,
     segments: { files: segmentFiles, recheckFrom: segments.recheckFrom },
+    unread: segments.unread.filter((file) => overlaps(sealed, file)).reduce<readonly Gap[]>(withGap, []),
     state: host === null ? '' : describeStateOrThrow(offer, log, files),
   };
 }

@@ -133,12 +133,17 @@ export function isSegmentDamaged(file: HeightRange, findings: readonly StorageEr
   return overlaps(heights, file);
 }
 
+/** Returns words such as "7, 20 to 23". */
+export function describeHeights(all: readonly Gap[]): string {
+  const ranges = all.slice(0, NAMED_RANGES_MAX).map(({ from, to }) => (from === to ? `${from}` : `${from} to ${to}`));
+  const more = all.length > ranges.length ? ` and ${all.length - ranges.length} more ranges` : '';
+  return `${ranges.join(', ')}${more}`;
+}
+
 /** Returns a sentence such as "blocks 7, 20 to 23 are lost". */
 export function describeLostBlocks(lost: readonly Gap[]): string {
-  const ranges = lost.slice(0, NAMED_RANGES_MAX).map(({ from, to }) => (from === to ? `${from}` : `${from} to ${to}`));
-  const more = lost.length > ranges.length ? ` and ${lost.length - ranges.length} more ranges` : '';
   const isOneBlock = lost.length === 1 && lost[0]!.from === lost[0]!.to;
-  return isOneBlock ? `block ${ranges[0]} is lost` : `blocks ${ranges.join(', ')}${more} are lost`;
+  return isOneBlock ? `block ${describeHeights(lost)} is lost` : `blocks ${describeHeights(lost)} are lost`;
 }
 
 /** Returns the error with which a command ends after it has done all its work. `result` says what it has achieved. */

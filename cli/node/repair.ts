@@ -19,6 +19,7 @@
 //   - [DMG-15] Only this command chooses a repair, and it advises none that it would refuse.
 //   - A log, a key or a sign-state is never deleted, only renamed.
 //   - `--readmit` first checks that a quorum of the other members can vote meanwhile (shared/quorum-check.ts).
+//   - `--readmit` and `--moved` refuse while another process answers with the node's key (original-node.ts).
 //   - If a node has two keys, `--readmit` treats both: if one sign-state is lost, the other may be outdated.
 //   - Paxos and Raft have no quarantine, so a member there needs `--new-key` in place of `--readmit`.
 //     Its `--log` needs a new key too, unless a recovery ends its epoch.
@@ -75,8 +76,10 @@ import { commandLine, writeLine } from '../shared/output.ts';
 import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { asidePathOf, listMovedAsideFiles, moveAside } from './aside-files.ts';
 import { checkLogMayGo } from './give-up-log.ts';
+import { assertKeyFileSound } from './key-check.ts';
 import { describeLostBlocks, listLostBlocks } from './lost-blocks.ts';
 import { describeRetiredKey, describeStepsToStart, replaceKey } from './new-key.ts';
+import { assertOriginalSilent } from './original-node.ts';
 import { checkStoppedState } from './repair-state.ts';
 import { isMember } from './restore-advice.ts';
 import { diagnoseSignedStates, isDoubtEndless, repairSignedStates, SIGNED_STATES_HELP } from './signed-states.ts';
@@ -85,8 +88,9 @@ const define = () =>
   new Command('repair')
     .summary("check a stopped node's files, and repair them after a loss")
     .description(
-      'Check the files of a stopped replica, and repair them if some were lost or damaged, or were moved to ' +
-        "another disk. The log is the block store. The sign-state is the file that records the replica's votes to " +
+      "On success, the stopped node's files show no damage, and the printed steps bring the node back. Use this " +
+        'command after files were lost or damaged, or were moved to another disk. ' +
+        "The log is the block store. The sign-state is the file that records the replica's votes to " +
         'prevent double-signing; a replica refuses to start from a copy of that file. Without an option, the ' +
         'command reads all stored data, and reports what is wrong and which option to use.',
     )
@@ -133,7 +137,7 @@ const define = () =>
     .option('--signed-states', SIGNED_STATES_HELP)
     .option(
       '--force',
-      'with --readmit: continue even if the other members do not show a voting quorum; without such a quorum the ' +
+      'with --readmit or --moved: continue even if the original node still answers; with --readmit: continue even if the other members do not show a voting quorum; without such a quorum the ' +
         'quarantine can never end, and the network may stop permanently; with --log: give the log up for a ' +
         'recovery even if the other members still order, or have blocks that the recovery leaves out',
     )
@@ -190,7 +194,8 @@ async function repairAndDiagnose(files: NodeFiles, node: string | undefined, opt
     await writeLine(`${new Date(each.at).toISOString()}: ${describeDamage(each, files.config.member)}`);
 
   const isSound = advice.length + checks.length === 0 && damage.all.every(({ isHealed }) => isHealed);
-  if (!isSound) process.exitCode = EXIT.failure;
+  if (isSound) for (const { path } of files.keys) await assertKeyFileSound(path);
+  else process.exitCode = EXIT.failure;
   for (const check of checks) await writeLine(`first: ${check}`);
   if (advice.length > 0) return writeLine(`next: ${command} ${advice.join(' ')}`);
 
@@ -204,6 +209,9 @@ async function applyRepairs(files: NodeFiles, damage: DamageRecord, options: Opt
   const losesPromises = options.readmit === true || (options.log === true && (await needsLogToVote(files, last)));
   if (losesPromises && (await mayVoteInCrashFaultMode(files, last)))
     throw new GuardError('guard-memory-lost', { member: files.config.member });
+
+  if ((options.readmit ?? options.moved) === true && options.force !== true)
+    await assertOriginalSilent(files, '--force goes on all the same: two processes with one key can double-sign.');
 
   if (options.log === true) {
     const states: (SignStateSummary | null)[] = [];

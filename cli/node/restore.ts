@@ -6,15 +6,16 @@
 //   1. Validate the backup and the hashes of its files (backup-folder.ts). It must bring no code (backup-app.ts).
 //   2. With `--history`, take the log and the state from another member's backup if they reach further. That log is
 //      verified first, and that state must be signed by a quorum.
-//   3. Check that a quorum of the other members can vote during the quarantine (shared/quorum-check.ts).
+//   3. Check that the node itself no longer answers (original-node.ts), and that a quorum of the other members can
+//      vote during the quarantine (shared/quorum-check.ts).
 //   4. Write the new directory completely or not at all. The backup is only read, so it may be on a read-only
 //      medium. If files of its log have changed, the copy of the log is checked (lost-blocks.ts).
 //   5. Print which blocks may be lost, and what the operator must do before the start.
 //
-// With `--new-key` the replica gets a key that has signed nothing, so step 3 is not needed. The network must then learn
+// With `--new-key` the replica gets a key that has signed nothing, so it needs no quorum. The network must then learn
 // that key, by `synod change member rotate` or by a recovery.
 //
-// The command cannot check that the old process has ended for good. The operator must make sure of that.
+// A silent process may start again, so the command cannot tell that it has ended for good.
 //
 // Example: node-2 and node-3 of four members have both lost their disks. Step 3 refuses each of them, because only two
 // members vote and a quorum is three. Their operators restore with `--new-key`, and continue with `synod recover`.
@@ -88,6 +89,7 @@ import {
 import { segmentPath } from './backup-segments.ts';
 import { blocksLostError, withSalvagedLog } from './lost-blocks.ts';
 import { describeStepsToStart } from './new-key.ts';
+import { assertOriginalSilent } from './original-node.ts';
 import { describeRecoveryNeeds, isMember, needsNewKey } from './restore-advice.ts';
 import { publicKeysOf, replaceSignedStatesIfLost } from './signed-states.ts';
 
@@ -100,8 +102,9 @@ const define = () =>
   new Command('restore')
     .summary('restore a node from a backup')
     .description(
-      "Restore a node from a backup that `synod backup` wrote. A plain copy of a node's directory is refused, " +
-        'because it could double-sign. Before you restore, make sure that the old process never runs again. The ' +
+      'On success, the new directory holds the node with every block of its backup, and the original does not answer. ' +
+        "Make sure that the old process never runs again. A plain copy of a node's directory is refused, because " +
+        'it could double-sign. The ' +
         'restored replica has forgotten its votes, so it starts in quarantine. In quarantine it follows the chain ' +
         'but does not vote, until the others have decided past every height at which it could have voted (at most ' +
         '33 blocks by default) and have changed the leader. That happens by itself, and `synod why` shows the ' +
@@ -141,9 +144,9 @@ const define = () =>
     .option('--app-socket <path>', 'write this socket of `synod app serve` into the restored config')
     .option(
       '--force',
-      'skip the safety checks: restore even if a file of the backup has changed, if no quorum has signed the ' +
-        'state of --history, or if the other members do not show a voting quorum; without such a quorum the ' +
-        'quarantine can never end',
+      'skip the safety checks: restore even if the original node still answers, if a file of the backup has ' +
+        'changed, if no quorum has signed the state of --history, or if the other members do not show a voting ' +
+        'quorum; without such a quorum the quarantine can never end',
     )
     .addHelpText(
       'after',
@@ -221,6 +224,11 @@ async function restoreNode(backup: string, options: Options): Promise<void> {
   const named = given === undefined ? config.passphraseFile : resolve(given);
   const passphraseFile = named !== null && existsSync(named) ? named : null;
 
+  if (force !== true)
+    await assertOriginalSilent(
+      files,
+      'To test a backup, run `synod backup --check`. --force restores all the same: two processes with one key can double-sign.',
+    );
   const problem = force === true || newKey === true ? null : await findQuorumLossError(files);
   if (problem !== null) throw problem;
 

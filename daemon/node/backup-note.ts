@@ -1,6 +1,6 @@
 // Reads the note that `synod backup` leaves in the data directory: when the last backup was made, and what it holds.
 // The backup itself belongs on another host, so the note is all that `synod doctor` and the metrics know of it. A
-// missing or damaged note counts as no backup.
+// missing or damaged note counts as no backup, and so does an older release's note of a backup without the log.
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,7 +11,7 @@ const schema = z.object({
   at: z.int(),
   keys: z.array(z.string()),
   epochsBytes: z.int(),
-  withLog: z.boolean().optional(),
+  withLog: z.literal(true),
 });
 
 export const backupNotePath = ({ dataDir }: NodeConfig): string => join(dataDir, 'last-backup');
@@ -20,6 +20,6 @@ export function readBackupNote(config: NodeConfig) {
   try {
     return schema.parse(JSON.parse(readFileSync(backupNotePath(config), 'utf8')));
   } catch {
-    return null; // missing or damaged
+    return null; // missing, damaged, or without the log
   }
 }

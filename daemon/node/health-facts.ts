@@ -6,7 +6,7 @@ import { toHex } from '../../crypto/bytes.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
 import { addressOfRole, isExemptFromTls } from '../access/roles.ts';
 import { TokenStore } from '../access/tokens.ts';
-import { hasApp, type NodeConfig } from '../config.ts';
+import type { NodeConfig } from '../config.ts';
 import type { CertificateWatcher } from '../http/certificate.ts';
 import type { HttpApi } from '../http/http-api.ts';
 import type { TlsFiles } from '../http/key-pair.ts';
@@ -78,10 +78,10 @@ function createOwnUsersSource({ dataDir }: NodeConfig, { service }: Reporter): F
   };
 }
 
-/** With an application, only a backup that holds the log counts. An observer needs no backup until it has had one. */
+/** An observer needs no backup until it has had one. */
 function readBackupAgeMs(config: NodeConfig, { self, document }: ReplicaPort): number {
   const note = readBackupNote(config);
-  if (note !== null && (note.withLog === true || !hasApp(config))) return Math.abs(hostTime() - note.at);
+  if (note !== null) return Math.abs(hostTime() - note.at);
   return self < document.members.length ? Number.POSITIVE_INFINITY : 0;
 }
 

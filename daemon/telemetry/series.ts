@@ -354,9 +354,7 @@ export const seriesTable = {
   },
   synod_backup_age_seconds: {
     type: 'gauge',
-    help:
-      'The age of the last backup that `synod backup` has noted. It is +Inf if there is none, and 0 for an ' +
-      'observer.',
+    help: 'The age of the last backup with the log. If there is none, it is +Inf for a member, and 0 for an observer.',
   },
   synod_guard_write_seconds: {
     type: 'histogram',

@@ -95,7 +95,8 @@ function measureChores(roughBlocks: number, backend: Backend, say: (what: string
       'healing a bit in a segment': () => member.healSegment(),
       ...lostSectorChores(member),
       'the first backup, which reads all': () => member.backUp(),
-      'a second daily backup': () => member.backUp(),
+      'the second backup, which copies all': () => member.backUp(),
+      'a later daily backup': () => member.backUp(),
       'ordering through three sealings': () => member.orderUntilSealed(3),
     };
     return { description, costs: await runChores(chores, (chore) => say(`age, ${blocks} blocks: ${chore}`)) };

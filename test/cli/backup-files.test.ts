@@ -84,7 +84,7 @@ t.test('[REC-40] a read-only medium is enough', { skip: !canMount && 'needs user
   t.match(await run(`restore ${medium} --to ours --new-key --recovery ${hash}`, { through }), { code: 0 });
   t.equal(readFileSync(at('ours/recoveries'), 'utf8'), `${hash}\n`);
 
-  await run('backup net/node-1 --out keys');
+  await run('backup net/node-1 --out keys --without-log');
   t.match(await run(`restore keys --to theirs --new-key --history ${medium}`, { through }), { code: 0 });
 });
 
@@ -122,7 +122,7 @@ t.test('[DMG-13] a backup that has lost a revocation is refused', async (t) => {
   const tokens = new TokenStore(at('net/node-1/data'));
   await tokens.create('stolen', ['submit']);
   await tokens.revoke('stolen');
-  await run('backup net/node-1 --out revoked');
+  await run('backup net/node-1 --out revoked --without-log');
 
   // The file is empty, and some transports drop such files.
   rmSync(at('revoked', filesIn(at('revoked')).find((path) => path.includes('revoked.'))!));

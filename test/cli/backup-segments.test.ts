@@ -1,10 +1,10 @@
 // Daily backups of a log with segments: what they link, what they check again, and what they refuse.
 // Suite: wide.
 
-import { cpSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, linkSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { findNewestBackup, readManifest } from '../../cli/node/backup-folder.ts';
+import { findNewestBackup, listNumberedBackups, readManifest } from '../../cli/node/backup-folder.ts';
 import { copySegments, hashFile, segmentPath } from '../../cli/node/backup-segments.ts';
 import { findNetwork } from '../../cli/shared/network.ts';
 import { forgeBlocks, logDirOf } from '../../lab/bench/harness/forge.ts';
@@ -17,8 +17,9 @@ import {
   TrailerBuilder,
 } from '../../storage/segments/format.ts';
 import { type HeightRange, parseFileNames } from '../../storage/segments/names.ts';
-import { harms } from '../support/chaos/damage-net.ts';
+import { filesIn, harms } from '../support/chaos/damage-net.ts';
 import { synod as run } from '../support/program.ts';
+import { step } from '../support/step.ts';
 import { testdir } from '../support/testdir.ts';
 
 t.setTimeout(0);
@@ -34,28 +35,37 @@ const newest = () => findNewestBackup(join(cwd, 'backups'));
 const segmentsOf = (backup: string) => readManifest(join(backup, 'data'))!.segments!.files;
 const pathIn = (backup: string, file: HeightRange) => segmentPath(join(backup, 'data/log'), file);
 
+const kept = () => listNumberedBackups(join(cwd, 'backups'));
+const inodesOf = (folder: string) => filesIn(folder).map((name) => statSync(join(folder, name)).ino);
+const checkKept = () => Promise.all(kept().map(async (backup) => (await synod('backup', '--check', backup)).code));
+
+function countSharedFiles(): number {
+  const inodes = [...kept(), nodeLog].flatMap(inodesOf);
+  return inodes.length - new Set(inodes).size;
+}
+
 await synod('init', 'net', '--unencrypted');
 await grow(330);
 
-t.test("a second backup links the first one's segments, and restores alone", async (t) => {
+t.test('[DMG-18] a backup links to the one before last, names what it has not read, and restores alone', async (t) => {
   t.match(await backUp(), { code: 0, stdout: /blocks 1 to 330.*it would restore/ });
-  const first = newest();
-  const inherited = segmentsOf(first).length;
+  const inherited = segmentsOf(newest()).map((file) => statSync(pathIn(newest(), file)).ino);
 
   await grow(130);
   t.match(await backUp(), { code: 0, stdout: /blocks 1 to 460.*it would restore/ });
-  const files = segmentsOf(newest());
-  t.ok(inherited >= 4 && files.length > inherited && files.every(({ isProved }) => isProved));
-  t.same(
-    files.map((file) => statSync(pathIn(newest(), file)).nlink),
-    files.map((_, i) => (i < inherited ? 2 : 1)),
-  );
-  t.ok(
-    files.every((file) => statSync(segmentPath(nodeLog, file)).nlink === 1),
-    "the node's files are never linked",
-  );
+  t.equal(countSharedFiles(), 0);
 
-  rmSync(first, { recursive: true });
+  const { code, stdout } = await backUp();
+  const files = segmentsOf(newest());
+  t.ok(inherited.length > 4 && files.length > inherited.length && files.every(({ isProved }) => isProved));
+  t.match(
+    files.map((file) => statSync(pathIn(newest(), file)).ino),
+    inherited,
+  );
+  t.same([code, countSharedFiles()], [0, 0]);
+  t.notMatch(stdout, 'it would restore');
+  t.match(stdout, `not read: blocks ${files[4]!.from} to ${files[inherited.length - 1]!.to},`);
+
   t.match(await synod('restore', 'backups', '--to', 'restored', '--force'), {
     code: 0,
     stderr: /^(?!.*taken as it is)/s,
@@ -63,14 +73,39 @@ t.test("a second backup links the first one's segments, and restores alone", asy
   t.match(await synod('node', 'repair', 'restored'), { stdout: /valid, blocks 1 to 460/ });
 });
 
-t.test('the rotating check reaches every old segment, and replaces a damaged one', async (t) => {
-  // The last backup has hashed the first four files again, so the fourth is not the next one's turn.
+t.test('[DMG-18] damage spoils one backup, until the rotating check replaces the file', async (t) => {
+  // This backup has hashed the first four files again, so the fourth is not the next one's turn.
   harms.flip(pathIn(newest(), segmentsOf(newest())[3]!), 0.5);
-  t.match(await synod('backup', '--check', 'backups'), { code: 9, stderr: /\.segment is missing, or not as/ });
+  t.same(await checkKept(), [0, 9]);
 
-  t.notMatch((await backUp()).stderr, /is damaged/);
+  for (let day = 0; day < 3; day++) t.notMatch((await backUp()).stderr, /is damaged/);
+  t.same(await checkKept(), [9, 0]);
   t.match(await backUp(), { code: 0, stderr: /\.segment is damaged/ });
-  t.match(await synod('backup', '--check', 'backups'), { code: 0 });
+  t.same(await checkKept(), [0, 0]);
+});
+
+t.test('[DMG-18] backups that share their files get a second copy, also of what the node has lost', async (t) => {
+  const [older, newer] = kept() as [string, string];
+  const files = segmentsOf(newer);
+  for (const file of files) {
+    rmSync(pathIn(newer, file));
+    linkSync(pathIn(older, file), pathIn(newer, file));
+  }
+  const [damaged, gone] = [1, 2].map((i) => segmentPath(nodeLog, files[i]!)) as [string, string];
+  harms.flip(damaged, 0.5);
+  rmSync(gone);
+
+  const stderr = `blocks ${files[1]!.from} to ${files[2]!.to} come from an earlier backup`;
+  t.match(await backUp(), { code: 0, stdout: /blocks 1 to 460.*it would restore/, stderr });
+  t.same([countSharedFiles(), await checkKept()], [0, [0, 0]]);
+  t.match(await synod('node', 'repair', 'net/node-0'), { code: 1 }, 'the node is still damaged');
+
+  step(t, 'a backup that has lost a file does not count as the last one');
+  rmSync(join(newest(), 'data/log/FORMAT'));
+  t.match(await backUp(), { code: 0 });
+  rmSync(kept()[1]!, { recursive: true });
+  t.same([countSharedFiles(), await checkKept()], [0, [0, 0]]);
+  for (const file of files.slice(1, 3)) cpSync(pathIn(newest(), file), segmentPath(nodeLog, file));
 });
 
 /** Returns a copy of the newest backup, whose second segment is changed under checksums and hashes that fit. */
@@ -119,7 +154,7 @@ t.test('if the node prunes during the copy, the backup begins above the pruned s
     if (++copies === 2) for (const file of all.slice(0, 3)) rmSync(segmentPath(nodeLog, file));
   };
 
-  await copySegments({ nodeLogDir: nodeLog, logDir, names, previous: null, requireRoom });
+  await copySegments({ nodeLogDir: nodeLog, logDir, names, earlier: { all: [] }, requireRoom });
   const copied = await segmentFolderOf(logDir).list();
   t.same([parseFileNames(copied), parseFileNames(copied, 'pruned')], [all.slice(3), [all[2]]]);
 });

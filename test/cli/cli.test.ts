@@ -310,14 +310,14 @@ tap.test(
     mkdirSync(evidence, { recursive: true });
     for (const name of ['whole.witness', 'cut-off.partial']) writeFileSync(join(evidence, name), name);
     utimesSync(join(evidence, 'whole.witness'), 1, 1_000_000);
-    t.equal((await synod(['backup', config, '--out', out])).code, 0);
+    t.equal((await synod(['backup', config, '--out', out, '--without-log'])).code, 0);
     t.strictSame(readdirSync(join(out, 'data', 'evidence')), ['whole.witness'], 'what it has seen others do wrong');
     t.equal(statSync(join(out, 'data', 'evidence', 'whole.witness')).mtimeMs, 1_000_000_000, 'and when');
     rmSync(evidence, { recursive: true });
     t.strictSame(readdirSync(out).sort(), ['config.json', 'config.schema.json', 'data', 'genesis.json', 'replica.key']);
     t.equal(statSync(join(out, 'replica.key')).mode & 0o777, 0o600);
     t.match((await synod(['node', 'repair', join(out, 'config.json')])).stdout, /sign-state: in quarantine/);
-    complains(t, await synod(['backup', config, '--out', out]), 'directory-not-empty', 2, /copy/);
+    complains(t, await synod(['backup', config, '--out', out, '--without-log']), 'directory-not-empty', 2, /copy/);
 
     const back = join(net, 'back');
     complains(
@@ -381,7 +381,7 @@ tap.test(
     t.match(named, { code: 0, stdout: /\nnext: synod start / });
     t.equal(JSON.parse(readFileSync(join(net, 'named', 'config.json'), 'utf8')).passphraseFile, passphrase);
 
-    const both = await synod(['backup', config, '--out', join(net, 'both'), '--with-log']);
+    const both = await synod(['backup', config, '--out', join(net, 'both')]);
     t.equal(both.code, 1, 'there is no log yet');
     t.notOk(existsSync(join(net, 'both')), 'a backup that fails leaves nothing');
 
@@ -474,7 +474,7 @@ tap.test(
       stdout: /^sign-state: valid, has signed nothing yet\nlog: none yet\n.*start \S+ --observe\n$/,
     });
     const copy = join(dir, 'copy');
-    await ok('backup', config, '--out', copy);
+    await ok('backup', config, '--out', copy, '--without-log');
     t.notOk(existsSync(join(copy, 'data', 'sign-state')), 'a start would not take it from there');
     t.match(await ok('node', 'repair', join(copy, 'config.json')), { stdout: /^sign-state: in quarantine/ });
     rmSync(`${key}.sign-state`);
@@ -496,7 +496,7 @@ tap.test(
       stdout: /^sign-state of replica\.key: valid.*\nsign-state of new\.key: valid.*\nlog: none yet\n/,
     });
     const both = join(dir, 'both');
-    await ok('backup', own, '--out', both);
+    await ok('backup', own, '--out', both, '--without-log');
     t.match(await ok('node', 'repair', join(both, 'config.json')), {
       stdout: /^sign-state of replica\.key: in quarantine.*\nsign-state of next\.key: in quarantine/,
     });

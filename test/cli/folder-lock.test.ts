@@ -102,7 +102,7 @@ t.test('[REC-52] the second backup of a node waits for the first', async (t) => 
   await withBackupLock(config, async () => {
     second = new Program(['backup', NODE, '--out', 'backups', '--keep', '2'], { cwd: net.dir });
     await second.printed('another backup of node-0 is running');
-    t.match(await run('backup net/node-1 --out other'), { code: 0 }, 'another node does not wait');
+    t.match(await run('backup net/node-1 --out other --without-log'), { code: 0 }, 'another node does not wait');
     await t.rejects(
       withBackupLock(config, async () => {}, 0),
       { code: 'backup-conflict' },

@@ -255,7 +255,7 @@ t.test("[REC-7] a founder's backup has its client key", async (t) => {
   // In crash-fault mode a backup asks no peers.
   const raft = changed(honest, { protocol: 'raft' });
   await run('accept', raft, '--party', at('east'), '--chain', toHex(load(raft).chainId));
-  await backupCommand().parseAsync([at('east/config.json'), '--out', at('backup')], { from: 'user' });
+  await backupCommand().parseAsync([at('east/config.json'), '--out', at('backup'), '--without-log'], { from: 'user' });
   t.ok(readFileSync(at('backup/client.key')).equals(readFileSync(at('east/client.key'))));
 });
 
@@ -316,7 +316,8 @@ t.test('a later node gets all its files, or none', async (t) => {
 t.test('[REC-7] a member that has joined later is backed up while it holds its sign-state', async (t) => {
   await joinAs('sixth', changed(honest, { protocol: 'raft' }));
   const config = at('new-sixth/config.json');
-  const backUp = () => backupCommand().parseAsync([config, '--out', at('backup-sixth')], { from: 'user' });
+  const backUp = () =>
+    backupCommand().parseAsync([config, '--out', at('backup-sixth'), '--without-log'], { from: 'user' });
   await withSignStateLocks((await loadNodeFiles(config)).keys, backUp);
   t.ok(existsSync(at('backup-sixth/data/sign-state')));
 });

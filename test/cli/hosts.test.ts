@@ -127,7 +127,7 @@ t.test("root leaves only files of the node's user", { skip }, async (t) => {
     `keys encrypt ${at('new.key')} --passphrase-file pass`,
     `keys show ${at('new.key')} --check --passphrase-file pass`,
     `recover accept ${'ab'.repeat(32)} --network ${node}`,
-    `backup ${node} --out backup`,
+    `backup ${node} --out backup --without-log`,
     'restore backup --to restored --force',
   ])
     t.match(await synod(line.split(' '), { cwd: dir }), { code: 0 }, line);
@@ -194,7 +194,7 @@ t.test('a hidden link in a backup does not lead root to another file', async (t)
   const victim = join(dir, 'victim');
   fs.writeFileSync(victim, '');
   fs.chmodSync(victim, 0o755);
-  await synod(['backup', node, '--out', 'backup'], { cwd: dir });
+  await synod(['backup', node, '--out', 'backup', '--without-log'], { cwd: dir });
   fs.symlinkSync(victim, join(dir, 'backup/data/.synod-link'));
   const { stderr } = await synod(['restore', 'backup', '--to', 'restored', '--force'], { cwd: dir });
   t.match([stderr, fs.statSync(victim).mode & 0o777], [/is a link.*\[not-a-backup\]/, 0o755]);
@@ -225,7 +225,7 @@ t.test('the old key may be deleted', async (t) => {
   fs.writeFileSync(at('config.json'), fromWindows(JSON.stringify({ ...config, nextKey: 'new.key' }), 'utf8'));
   t.match(loadNodeConfigAsOwner(node), { key: at('replica.key'), nextKey: at('new.key') });
   fs.rmSync(at('replica.key'));
-  t.match(await synod(['backup', node, '--out', join(dir, 'backup')]), { code: 0 });
+  t.match(await synod(['backup', node, '--out', join(dir, 'backup'), '--without-log']), { code: 0 });
   const { key, nextKey } = loadNodeConfigAsOwner(join(dir, 'backup'));
   t.strictSame([inspectKeyFile(key), nextKey], [inspectKeyFile(at('new.key')), null]);
 });

@@ -65,7 +65,7 @@ t.test('[DMG-13] a lost block is a gap for every command, and the advice brings 
   await run(`backup ${NODE} --out older --with-log`);
   const path = destroyBlock(NODE, 100);
 
-  const stdout = /blocks 1 to 330.*block 100 is lost.*it would restore/;
+  const stdout = /blocks 1 to 330.*block 100 is lost.*would restore/;
   for (let day = 0; day < 2; day++)
     t.match(await run(BACK_UP), { code: 0, stdout, stderr: /block 100 is lost.*\[blocks-lost\]/ });
   t.ok(existsSync(path.replace(/segment$/, 'damaged')), 'the node is told');
@@ -73,7 +73,7 @@ t.test('[DMG-13] a lost block is a gap for every command, and the advice brings 
   const reported = { code: 9, stdout: /blocks 1 to 330/, stderr: /block 100 is lost.*\[blocks-lost\]/ };
   t.match(await run('backup --check backups'), reported);
   t.match(await run('restore backups --to restored --new-key'), reported);
-  await run('backup net/node-1 --out keys');
+  await run('backup net/node-1 --out keys --without-log');
   t.match(await run('restore keys --to other --new-key --history backups'), reported);
   for (const node of [NODE, 'restored']) {
     const repair = await run(`node repair ${node}`);
@@ -90,7 +90,7 @@ t.test('[DMG-13] a lost block is a gap for every command, and the advice brings 
   t.same(lostInBackup(), [], 'the damaged copy of the last backup is not reused');
 });
 
-t.test('[DMG-14] rotation keeps the newest backup that has a lost block, until the block is pruned', async (t) => {
+t.test('[DMG-14] [DMG-18] an earlier backup supplies what the node has lost, until the block is pruned', async (t) => {
   const { at, run, destroyBlock, segments, lostInBackup } = await createArchive(t);
   const segmentPath = (index: number, kind?: 'pruned') =>
     at(NODE, 'data/log/segments', fileNameOf(segments[index]!, kind));
@@ -101,23 +101,19 @@ t.test('[DMG-14] rotation keeps the newest backup that has a lost block, until t
 
   await rotate();
   destroyBlock(NODE, segments[3]!.from + 1);
-  t.same([await rotate(), lostInBackup()], [[2], []], "the new backup takes the previous one's sound file");
-
   rmSync(segmentPath(0));
-  t.same([await rotate(), lostInBackup()], [[2, 3], [segments[0]]]);
-  rmSync(segmentPath(2));
-  t.same(
-    [await rotate(), lostInBackup()],
-    [
-      [2, 3, 4],
-      [segments[0], segments[2]],
-    ],
-  );
-  t.same(await rotate(), [2, 3, 5]);
+  t.same([await rotate(), lostInBackup()], [[2], []]);
+
+  step(t, 'a backup that lacks those blocks displaces none that has them');
+  await run(`backup ${NODE} --out backups/backup-000003`);
+  t.match(lostInBackup(), [segments[0], {}]);
+  t.same([await rotate(), lostInBackup()], [[4], []]);
 
   rmSync(segmentPath(1));
+  rmSync(segmentPath(2));
   writeFileSync(segmentPath(2, 'pruned'), '');
-  t.same([await rotate(), lostInBackup()], [[6], []], 'a pruned block is not lost');
+  t.same([await rotate(), lostInBackup()], [[5], []], 'a pruned block is not lost');
+  t.match(await run('backup --check backups'), { code: 0, stdout: `blocks ${segments[3]!.from} to 330` });
 });
 
 t.test('[DMG-11] [DMG-14] a log that lacks its state or its newest blocks replaces no backup', async (t) => {

@@ -21,7 +21,7 @@ const filesIn = (folder: string) =>
     .map(({ parentPath, name }) => [join(parentPath, name), readFileSync(join(parentPath, name), 'hex')]);
 
 t.test('a backup without its list of hashes is not restored', async (t) => {
-  await run('backup', 'net/node-0', '--out', 'copy');
+  await run('backup', 'net/node-0', '--out', 'copy', '--without-log');
   rmSync(join(cwd, 'copy/data/backup.json'));
   t.match(await run('restore', 'copy', '--to', 'back'), { stderr: /backup\.json is missing.*\[backup-damaged\]/ });
 });
@@ -36,7 +36,7 @@ t.test('a node does not start on an earlier log', async (t) => {
 });
 
 t.test('[VER-7] no command uses a node or a backup with earlier rules', async (t) => {
-  await run('backup', 'net/node-2', '--out', 'old');
+  await run('backup', 'net/node-2', '--out', 'old', '--without-log');
   for (const folder of ['net/node-2', 'old']) {
     const file = join(cwd, folder, 'genesis.json');
     writeFileSync(file, JSON.stringify({ ...JSON.parse(readFileSync(file, 'utf8')), rules: 3 }));

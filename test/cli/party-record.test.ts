@@ -139,7 +139,7 @@ t.test('a founder, an observer and a later party keep the files, also through a 
     stderr: /file of west does not count in epoch 0/,
   });
 
-  await ok('backup north --out backup');
+  await ok('backup north --out backup --without-log');
   await ok('restore backup --to restored --new-key');
   t.strictSame(keptIn('restored'), ['north', 'south', 'east', 'west', 'south']);
 });

@@ -43,7 +43,7 @@ t.test('[REC-21] a receipt counts in a PBFT epoch of a chain that began with Raf
 t.test('[REC-21] a network with too few operators is told that it has no recovery', async (t) => {
   const cwd = testdir(t);
   await synod(['init', 'net', '--unencrypted', '--protocol', 'raft'], { cwd });
-  await synod(['backup', 'net/node-0', '--out', 'backup'], { cwd });
+  await synod(['backup', 'net/node-0', '--out', 'backup', '--without-log'], { cwd });
   const files = await loadNodeFiles(join(cwd, 'backup'));
   t.match(describeRestoreNeeds(files), [/--new-key/, /needs the operator keys of 2 among/]);
 

@@ -63,9 +63,9 @@ t.test('rotations at the same time lose no token', async (t) => {
 
 t.test('[AUTH-22] a restore brings back a rotation, and no token that a newer backup shows as replaced', async (t) => {
   const { token } = await new TokenStore(at('net/node-1/data')).create('shop', ['submit']);
-  await net.ok('backup', 'net/node-1', '--out', 'series/backup-000001');
+  await net.ok('backup', 'net/node-1', '--out', 'series/backup-000001', '--without-log');
   const fresh = JSON.parse((await rotate('shop net/node-1 --overlap 0 --json', token)).stdout).token;
-  await net.ok('backup', 'net/node-1', '--out', 'series/backup-000002');
+  await net.ok('backup', 'net/node-1', '--out', 'series/backup-000002', '--without-log');
 
   t.match(await run('restore series --to newest --new-key'), { code: 0, stdout: '--from-backup shop`' });
   t.match(await rotate('shop newest', fresh), { code: 2, stderr: /unconfirmed.*--from-backup shop/s });
@@ -78,7 +78,7 @@ t.test('[AUTH-22] a restore brings back a rotation, and no token that a newer ba
   t.match(await run('node token import older --from-backup shop'), { code: 2 });
 
   await run('node token revoke shop net/node-1');
-  await net.ok('backup', 'net/node-1', '--out', 'series/backup-000003');
+  await net.ok('backup', 'net/node-1', '--out', 'series/backup-000003', '--without-log');
   await run('restore series/backup-000002 --to revoked --new-key');
   t.match(await run('node token import revoked --from-backup shop'), { code: 2, stderr: /no unconfirmed token/ });
 });

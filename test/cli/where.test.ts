@@ -95,7 +95,7 @@ const lines: Readonly<Record<string, readonly string[]>> = {
   'change show': [change],
   'change sign': [change, '--key', key],
   'change submit': [change, '--timeout', '1ms'],
-  backup: ['--out', 'copy'],
+  backup: ['--out', 'copy', '--without-log'],
   'node repair': [],
   'node convert-log': [],
   'recover freeze': ['--out', 'memory'],

@@ -53,7 +53,7 @@ t.test('an editor and the node accept and refuse the same configs', async (t) =>
 
 t.test('the schema follows a config through backup and restore', async (t) => {
   writeFileSync(changed, JSON.stringify({ ...written, $schema: '../node-1/config.schema.json' }));
-  await run('backup', changed, '--out', 'far/copy');
+  await run('backup', changed, '--out', 'far/copy', '--without-log');
   await run('restore', 'far/copy', '--to', 'back', '--force');
   const back = join(dir, 'back/config.json');
   t.ok(editorOf(back)(read(back)));

@@ -152,7 +152,11 @@ part('memory')?.test(
 
       // A2, A19: the whole directory is lost; the key and the config come from a backup.
       const backup = join(stage.directory, 'backup');
-      t.match(await synod(['backup', join(home, 'config.json'), '--out', backup]), { code: 0 }, 'of a running replica');
+      t.match(
+        await synod(['backup', join(home, 'config.json'), '--out', backup, '--without-log']),
+        { code: 0 },
+        'of a running replica',
+      );
       const live = await synod(['backup', join(home, 'config.json'), '--out', `${backup}-live`, '--check']);
       t.match(live, { code: 0, stdout: /would restore/ }, 'also with a log that is being written');
       await stage.kill([patient]);

@@ -30,7 +30,7 @@ t.test(
     });
     t.match(await synod('node', 'repair', config('node-3'), '--undo'), { code: 1, stderr: /\[nothing-to-undo\]/ });
 
-    await ok('backup', config('node-3'), '--out', 'copy');
+    await ok('backup', config('node-3'), '--out', 'copy', '--without-log');
     renameSync(join(net.dir, 'net/node-3'), join(net.dir, 'burnt'));
     await ok('restore', 'copy', '--to', 'net/node-3');
     t.notMatch(readdirSync(join(net.dir, 'net/node-3/data')), ['sign-state.home']);

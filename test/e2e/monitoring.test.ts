@@ -86,7 +86,6 @@ t.test('the doctor before a start', async (t) => {
   t.equal(checkOpenFiles(config, 5, 65_536).result, 'ok');
   t.equal((await checkDiskSpace({ ...config, diskReserveMiB: 2 ** 32 })).result, 'fail');
   t.match(await net.synod('change', 'list', '--network', 'net'), { code: 4, stdout: /^$/ });
-  await net.ok('backup', config.file, '--out', 'early');
 });
 
 t.test('a member is removed: its signature stays in the history, and its gauges go', async (t) => {
@@ -94,6 +93,7 @@ t.test('a member is removed: its signature stays in the history, and its gauges 
   for (const name of names) net.start(name);
   await net.inEpoch(0, names);
   await scraped(/synod_peer_up\{peer="node-0"\} 0/);
+  await net.ok('backup', config.file, '--out', 'early');
   const signed = ['node-0', 'node-1', 'node-3', 'node-4'];
   await net.submit(
     'node-1',

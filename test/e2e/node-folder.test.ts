@@ -57,7 +57,7 @@ t.test("[AUTH-12] the main commands work in a node's folder, without the folders
   await prints(/^ports +ok +the replica runs.*\npeers +ok +3 of 3 answer/m, 'doctor');
   await ok(/blocks 1 to/, 'audit', 'export', '--out', 'net.chain');
   await ok(/nothing is proved against anybody/, 'audit', 'forks', 'net.chain', '--network', '.');
-  await ok(/node-0, without its log/, 'backup', '--out', join(root, 'backup'));
+  await ok(/node-0, with its log/, 'backup', '--out', join(root, 'backup'));
   const { stdout: plan } = await run('change', 'member', 'rotate', 'node-1', '--key', issuer, '--plan');
   t.match(plan, /node-1 keeps:.*its operator key.*the grant node-1-shop \(`synod grant revoke/s);
 

@@ -68,6 +68,7 @@ t.test('AUTH-14, WHY-27: from the lesson to tokens and TLS', { timeout: 0 }, asy
 
   step(t, 'a dead observer is a fault, and a restored one is ready without tokens');
   await ok('backup net/own --out saved');
+  t.match(await run('restore saved --to twin'), { code: 1, stderr: '[original-running]' }, 'REC-7');
   await net.kill(['own']);
   t.match(await run('why --network net/own'), { code: 1, stdout: /^observer-.* does not run \[observer-down\]/ });
   rmSync(join(net.dir, 'net/own'), { recursive: true });

@@ -5,11 +5,11 @@
 // after an epoch change. The note does not show that the backup still exists.
 
 import { existsSync, rmSync, statSync } from 'node:fs';
-import { withLastStartedApp } from '../../../daemon/access/local-credentials.ts';
-import { hasApp, type NodeConfig } from '../../../daemon/config.ts';
+import type { NodeConfig } from '../../../daemon/config.ts';
 import { BACKUP_AGE_MS_MAX } from '../../../daemon/inspect/why/checks.ts';
 import { formatDuration } from '../../../daemon/inspect/why/words.ts';
 import { backupNotePath, readBackupNote } from '../../../daemon/node/backup-note.ts';
+import { hasNodeEverRun } from '../../../daemon/node/node-keys.ts';
 import { inspectKeyFile } from '../../shared/key-files.ts';
 import { commandLine } from '../../shared/output.ts';
 import { createFile } from '../../shared/output-files.ts';
@@ -23,16 +23,17 @@ const backupFingerprintOf = ({ key, nextKey, epochsFile }: NodeConfig) => ({
   epochsBytes: existsSync(epochsFile) ? statSync(epochsFile).size : 0,
 });
 
-export function recordBackup(config: NodeConfig, withLog = false): void {
+/** Call this only for a backup with the log. */
+export function recordBackup(config: NodeConfig): void {
   // Delete the old note instead of overwriting it, because it may belong to another user.
   rmSync(backupNotePath(config), { force: true });
-  createFile(backupNotePath(config), JSON.stringify({ at: Date.now(), ...backupFingerprintOf(config), withLog }));
+  const note = { at: Date.now(), ...backupFingerprintOf(config), withLog: true };
+  createFile(backupNotePath(config), JSON.stringify(note));
 }
 
 export function checkBackup(config: NodeConfig, epoch: number, now: number): DoctorFinding {
-  const isLedger = hasApp(withLastStartedApp(config));
-  const backUp = commandLine`synod backup ${config.file} --out DIR ${isLedger ? ['--with-log'] : []}`;
-  const remedy = `run \`${backUp}\`, and move DIR to another host`;
+  const backUp = commandLine`synod backup ${config.file} --out DIR`;
+  const remedy = `${hasNodeEverRun(config) ? '' : 'start the node, '}run \`${backUp}\`, and move DIR to another host`;
 
   const lastBackup = readBackupNote(config);
   if (lastBackup === null) return warningFinding('no backup is recorded', remedy);
@@ -45,7 +46,5 @@ export function checkBackup(config: NodeConfig, epoch: number, now: number): Doc
     return warningFinding(`${made}, without the newest key`, remedy);
   if (epoch > 0 && epochsBytes > lastBackup.epochsBytes)
     return warningFinding(`${made}, before the last epoch change`, remedy);
-  if (isLedger && lastBackup.withLog !== true)
-    return warningFinding(`${made}, without the application's state`, remedy);
   return now - lastBackup.at > BACKUP_AGE_MS_MAX ? warningFinding(made, remedy) : okFinding(made);
 }

@@ -297,7 +297,7 @@ export const warningChecks = [
     find: ({ backupAgeMs = 0 }) =>
       backupAgeMs > BACKUP_AGE_MS_MAX &&
       (Number.isFinite(backupAgeMs) ? `the last backup is ${formatDuration(backupAgeMs)} old` : 'there is no backup'),
-    remedy: 'run `synod backup --with-log`, or look at synod-backup.timer, and move the copy to another host',
+    remedy: 'run `synod backup --out DIR`, or look at synod-backup.timer, and move the copy to another host',
     alertAfterMs: 0,
   },
 ] as const satisfies readonly Check[];

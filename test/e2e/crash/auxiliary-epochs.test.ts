@@ -97,7 +97,7 @@ t.test('CHP-9 CHP-10 CHP-11: an auxiliary changes epochs without blocks, and ope
 
   step(t, "the auxiliary's backup holds no history");
   await ok('backup', `net/${auxiliary}`, '--out', 'of-auxiliary', '--with-log', '--check');
-  await ok('backup', `net/${first}`, '--out', 'of-main');
+  await ok('backup', `net/${first}`, '--out', 'of-main', '--without-log');
   const refused = await synod('restore', 'of-main', '--to', 'restored', '--new-key', '--history', 'of-auxiliary');
   t.match(refused, { code: 2, stderr: /\[backup-of-auxiliary\]/ });
 

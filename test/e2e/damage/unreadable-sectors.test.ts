@@ -68,7 +68,7 @@ t.test('[DMG-17] small files', options, async (t) => {
   await t.test('[DMG-13] no backup is written with zeros for the epoch proofs', async (t) => {
     const epochs = net.path(patient, 'data/epochs');
     writeFileSync(epochs, badSectorMark());
-    const { code, stdout } = await net.synod('backup', folder, '--out', 'backup');
+    const { code, stdout } = await net.synod('backup', folder, '--out', 'backup', '--without-log');
     t.same([code === 0, stdout, existsSync(`${net.dir}/backup/config.json`)], [false, '', false]);
     rmSync(epochs);
   });

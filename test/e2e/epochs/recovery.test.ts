@@ -35,7 +35,9 @@ t.test(
     t.match(early, { stderr: /\[recovery-impossible\]/ }, 'a chain without a block has no base');
     for (const name of four) start(name);
     await inEpoch(0, four);
-    await Promise.all(four.slice(1).map((name) => ok('backup', config(name), '--out', `backup/${name}`)));
+    await Promise.all(
+      four.slice(1).map((name) => ok('backup', config(name), '--out', `backup/${name}`, '--without-log')),
+    );
     for (const text of ['one', 'two']) await ok('submit', '--network', 'net', text, '--receipt', `${text}.receipt`);
     // The chain outgrows the retention, and a change is its last block.
     const replicas = four.map((name) => ({ name, url: `ws://127.0.0.1:${net.config(name).listen.port}` }));
@@ -119,10 +121,12 @@ t.test(
     // A host that has not accepted the recovery is told so.
     for (const command of [['submit', 'seven'], ['status'], ['why']])
       t.match(await synod(...command, '--network', 'net'), { code: 1, stderr: /\[recovery-unknown\]\n.*accept HASH/ });
-    t.match(await synod('restore', 'backup/node-1', '--to', 'elsewhere'), {
+    t.match(await synod('restore', 'backup/node-2', '--to', 'elsewhere'), {
       stderr: /\[recovery-unknown\]\n.*--recovery HASH/,
     });
-    await ok('restore', 'backup/node-1', '--to', 'elsewhere', '--recovery', hash);
+    const restore = ['restore', 'backup/node-2', '--to', 'elsewhere', '--recovery', hash];
+    t.match(await synod(...restore), { stderr: '[original-running]' }, 'REC-7: the member answers with its new key');
+    await ok(...restore, '--force');
     t.equal(readFileSync(join(net.dir, 'elsewhere/recoveries'), 'utf8'), `${hash}\n`, 'REC-40');
     await ok('recover', 'accept', hash, '--network', 'net/genesis.json');
     await ok('submit', '--network', 'net', 'seven', '--receipt', 'seven.receipt');

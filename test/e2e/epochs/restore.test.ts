@@ -73,7 +73,7 @@ t.test('[REC-7] [REC-10] passphrases are read once, and restored members start a
     });
   /** The directory is lost, and the backup put in another place. */
   const comeBack = async (from: string, to: string) => {
-    await ok('backup', `net/${from}/config.json`, '--out', `backup-${to}`);
+    await ok('backup', `net/${from}/config.json`, '--out', `backup-${to}`, '--without-log');
     await stop(from);
     renameSync(join(dir, 'net', from), join(dir, `lost-${from}`));
     const { stdout } = await ok('restore', `backup-${to}`, '--to', `net/${to}`);

@@ -78,7 +78,7 @@ t.test('a ledger comes back from its backups', async (t) => {
   step(t, 'each kind of backup says what it holds');
   const [old, plain, whole] = await Promise.all([
     ok('backup', 'net/node-1', '--out', 'backup/node-1', '--with-log'),
-    ok('backup', 'net/node-2', '--out', 'backup/node-2'),
+    ok('backup', 'net/node-2', '--out', 'backup/node-2', '--without-log'),
     ok('backup', 'net/node-3', '--out', 'backup/node-3', '--check'),
   ]);
   t.match(old.stdout, /and the application's certified state at height 4\d/);

@@ -143,7 +143,7 @@ t.test("an application's files heal", async (t) => {
 
   step(t, 'after a total loss, a payment below the end of the backup is proved');
   const backups = await Promise.all(
-    names.map((name, i) => ok('backup', `net/${name}`, '--out', name, ...(i === 2 ? ['--with-log'] : []))),
+    names.map((name, i) => ok('backup', `net/${name}`, '--out', name, ...(i === 2 ? [] : ['--without-log']))),
   );
   t.match(backups[2]!.stdout, /certified state at height \d+, with all outcomes but the first \d+/);
   await stopAll();
