@@ -67,7 +67,7 @@ export interface EarlierBackups {
   readonly separate?: EarlierBackup | undefined;
 }
 
-export interface CopyOptions {
+export interface SegmentCopyOptions {
   readonly nodeLogDir: string;
   readonly logDir: string;
   /** The names in the node's segment folder, before and after the cut of the engine. */
@@ -110,7 +110,7 @@ export async function hashFile(path: string): Promise<string | null> {
 }
 
 /** Links or copies all segments that the node has. */
-export async function copySegments(options: CopyOptions): Promise<CopiedSegments> {
+export async function copySegments(options: SegmentCopyOptions): Promise<CopiedSegments> {
   const { nodeLogDir, logDir, names, earlier } = options;
   const nodeFolder = segmentFolderOf(nodeLogDir);
   const plan = await planCopies(options);
@@ -155,7 +155,7 @@ export async function copySegments(options: CopyOptions): Promise<CopiedSegments
 }
 
 /** Returns the node's segments, each with its copies in the earlier backups. */
-async function planCopies({ nodeLogDir, names, earlier, check }: CopyOptions) {
+async function planCopies({ nodeLogDir, names, earlier, check }: SegmentCopyOptions) {
   const knownByName = indexKnownSegments(earlier);
   const segments = [];
   for (const range of parseFileNames(names)) {
@@ -187,7 +187,7 @@ function indexKnownSegments({ all }: EarlierBackups): Map<string, KnownSegment> 
 
 /** Adds the segments of earlier backups that have `lost` blocks, and whose files the node lacks. Returns them. */
 export async function addMissingSegments(
-  options: CopyOptions,
+  options: SegmentCopyOptions,
   files: readonly HeightRange[],
   lost: readonly HeightRange[],
 ): Promise<BackupSegment[]> {
@@ -226,7 +226,11 @@ const statSegment = ({ logDir }: EarlierBackup, file: HeightRange) =>
   lstatSync(segmentPath(logDir, file), { bigint: true, throwIfNoEntry: false });
 
 /** Returns false if the linked backup has no sound copy of its own, or if the file system has no hard links. */
-async function tryLinkSegment({ earlier, logDir }: CopyOptions, { file, holders }: KnownSegment, isHashDue: boolean) {
+async function tryLinkSegment(
+  { earlier, logDir }: SegmentCopyOptions,
+  { file, holders }: KnownSegment,
+  isHashDue: boolean,
+) {
   const { linked, separate } = earlier;
   if (linked === undefined || !holders.includes(linked)) return false;
 
@@ -249,7 +253,7 @@ async function tryLinkSegment({ earlier, logDir }: CopyOptions, { file, holders 
 }
 
 /** Returns false, and leaves no file, if no earlier backup has a sound copy. */
-async function tryCopyFromBackups({ logDir, requireRoom }: CopyOptions, { file, holders }: KnownSegment) {
+async function tryCopyFromBackups({ logDir, requireRoom }: SegmentCopyOptions, { file, holders }: KnownSegment) {
   const target = segmentPath(logDir, file);
   for (const holder of holders) {
     rmSync(target, { force: true });
@@ -275,7 +279,7 @@ function tryLink(source: string, target: string): boolean {
 }
 
 /** Returns the copy's SHA-256, or null if the node no longer has the file, or its disk cannot open the file. */
-async function copyFromNode({ nodeLogDir, logDir, requireRoom }: CopyOptions, range: HeightRange) {
+async function copyFromNode({ nodeLogDir, logDir, requireRoom }: SegmentCopyOptions, range: HeightRange) {
   const nodeFolder = segmentFolderOf(nodeLogDir);
   const target = segmentPath(logDir, range);
   await requireRoom(await nodeFolder.sizeOf(fileNameOf(range)));

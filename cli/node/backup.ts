@@ -118,10 +118,10 @@ import {
 } from './backup-rotation.ts';
 import {
   addMissingSegments,
-  type CopyOptions,
   copySegments,
   type EarlierBackups,
   removeUnusedSegments,
+  type SegmentCopyOptions,
 } from './backup-segments.ts';
 import { type SnapshotConsumer, withAppSnapshot } from './backup-state.ts';
 import { recordBackup } from './doctor/backup.ts';
@@ -461,7 +461,7 @@ async function copyLogAndAppState(files: NodeFiles, folder: string, { earlier, i
 
     const snapshotHeight = typeof offer === 'string' ? 0 : offer.height;
     const executedFrom = host === null ? Number.POSITIVE_INFINITY : snapshotHeight;
-    const options: CopyOptions = {
+    const options: SegmentCopyOptions = {
       nodeLogDir: config.logDir,
       logDir,
       names: pinned.segmentNames,
