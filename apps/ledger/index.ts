@@ -26,8 +26,9 @@
 
 export { LEDGER_LIMITS } from '../../client/app-forms.ts';
 export { parseExact, parsePortable } from '../../crypto/exact-json.ts';
+export { decodeUtf8 } from '../../crypto/exact-text.ts';
 export type * from '../../hosting/contract/application.ts';
-export { decodeUtf8, transactionHash } from './byte-functions.ts';
+export { transactionHash } from '../../hosting/contract/skips.ts';
 export { IDLE_LAG_MS, keepTime, quorumTime } from './keep-time.ts';
 export { type Effect, Ledger } from './ledger.ts';
 export { type Database, openSqlite } from './sqlite.ts';

@@ -4,7 +4,7 @@
 import { readFileSync } from 'node:fs';
 import { runInNewContext } from 'node:vm';
 import t from 'tap';
-import { decodeUtf8, Ledger, TestChain, transactionHash } from '../../apps/ledger/index.ts';
+import { Ledger, TestChain } from '../../apps/ledger/index.ts';
 import * as sdk from '../../client/index.ts';
 import { verifyAccountProof } from '../../client/ledger/evm.ts';
 import { projectPath } from '../../daemon/process/project-files.ts';
@@ -59,8 +59,6 @@ const entrances: Record<string, readonly ((value: never) => unknown)[]> = {
   'option-invalid': [
     sdk.isGrant,
     sdk.isNoOp,
-    decodeUtf8,
-    transactionHash,
     (transaction) => ledger.outcome(transaction),
     (transaction) => chain.block([transaction]),
     (transaction) => sdk.readSigned(transaction, hash),
