@@ -116,7 +116,7 @@ export const clientErrors = {
     'epoch-fork':
       'replicas prove two histories with keys of an epoch that has ended; give the epochs of a replica that you trust',
     'recovery-missing':
-      'the node does not show a recovery that you have named, so it may continue the history which that recovery has ended; use a recovered node, and check the hash; if the operators have replaced or abandoned that recovery, remove its hash',
+      'the node or proof does not show a recovery that you have named, so it may be of the history which that recovery has ended; use a recovered node or its `epochs`, and check the hash; if the operators have replaced or abandoned that recovery, remove its hash',
     'position-foreign':
       'the position is of another chain, or a recovery has dropped its block; check the genesis document, or build the state again from `start`',
     'history-fork':

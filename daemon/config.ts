@@ -447,7 +447,7 @@ export const dataPaths = (dataDir: string) => ({
  */
 export const recoveriesFile = (genesis: string): string => join(dirname(genesis), 'recoveries');
 
-function readRecoveries(file: string): readonly Hash[] | ConfigProblem {
+export function readRecoveries(file: string): readonly Hash[] | ConfigProblem {
   if (!existsSync(file)) return [];
   const read = readText(file);
   const refuse = (problem: string): ConfigProblem => ({ refused: 'genesis-invalid', file, field: '(file)', problem });

@@ -81,6 +81,10 @@ export const commandErrors = {
     'the directory already has files, and nothing is overwritten; give a new or empty directory',
   ],
   'no-free-ports': [failure, 'no range of free ports was found; give `--base-port`'],
+  'evidence-incomplete': [
+    unreachable,
+    'no evidence was found, but a replica has not answered, or a part of its evidence is left out',
+  ],
   'no-replica-answers': [
     unreachable,
     'no replica has answered; check that the replicas run, and that this is the right network',
@@ -441,7 +445,7 @@ const clientExits: Readonly<Partial<Record<ClientErrorCode, number>>> = {
 const clientAdvice: Readonly<Partial<Record<ClientErrorCode, string>>> = {
   'genesis-mismatch': SAME_GENESIS_BYTES,
   'recovery-unknown': 'On this host: `synod recover accept HASH`, with the same --network.',
-  'recovery-missing': `Give a recovered node with --replica. The file \`recoveries\` beside genesis.json has one line for each hash. ${recoveriesRemedy}`,
+  'recovery-missing': `Give a recovered node with --replica. If this is the folder of a node, stop the node, and run \`synod recover accept FILE\` here. The file \`recoveries\` beside genesis.json has one line for each hash. ${recoveriesRemedy}`,
   'repeat-unsafe': 'Do not get round this with a later --first-attempt or another --id: either could pay twice.',
   'first-attempt-missing':
     'Give every attempt with this --id the time of the first one as --first-attempt. An earlier time is always safe.',

@@ -140,3 +140,9 @@ export function problemReply(problem: Problem, method = 'POST'): Reply<JsonOf<ty
 export function isProblem<T>(value: T | Problem): value is Problem {
   return typeof value === 'object' && value !== null && 'code' in value && 'message' in value;
 }
+
+const ROUTES_ABOUT_NODE = /^\/v1\/(status|why|health-status|incidents|explain|events|evidence|genesis|openapi)/;
+
+/** [REC-54] True if the route writes to the chain, or answers from this node's history of it. */
+export const isAboutChain = ({ path }: { readonly path: string }): boolean =>
+  path.startsWith('/v1/') && !ROUTES_ABOUT_NODE.test(path);

@@ -72,6 +72,7 @@ import {
   type ApiRoute,
   bodySizeOf,
   type Exchange,
+  isAboutChain,
   isProblem,
   type LaterResult,
   problemReply,
@@ -163,6 +164,8 @@ export interface HttpApiOptions {
   /** Default: none is kept. */
   readonly evidence?: EvidenceSource;
   readonly limits?: Partial<HttpLimits>;
+  /** [REC-54] Default: never. */
+  readonly lacksRecovery?: () => boolean;
   readonly isLogDamaged?: () => boolean;
   /** Called for an internal error, which is not the request's fault. */
   readonly onError?: (error: unknown, route: string) => void;
@@ -557,6 +560,8 @@ export class HttpApi {
     call.counted = counted;
     call.isUnauthorized = isProblem(bearer);
     if (isProblem(bearer)) return bearer;
+    if (this.#options.lacksRecovery?.() && isAboutChain(route))
+      return httpProblem('recovery-missing', undefined, { retryAfterSeconds: 1 });
 
     // [BUD-3] A token's key counts as an address of its own. Probes are answered whatever else is going on.
     const address = bearer?.clientKey ?? call.address;

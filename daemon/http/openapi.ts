@@ -6,6 +6,7 @@ import { z } from 'zod';
 import { provisionalCodes } from '../gateway/finality.ts';
 import { type ProblemCode, problems } from '../shared/problem-codes.ts';
 import type { Route } from './exchange.ts';
+import { isAboutChain } from './exchange.ts';
 import { parameterLocation, type RouteParameter } from './parameters.ts';
 import * as schemas from './schemas.ts';
 
@@ -124,7 +125,8 @@ function toOpenapiOperation(operation: Operation, tag: string) {
     ...(accepted && { 202: { ...describeResponse(answer, accepted), headers: location } }),
   };
 
-  const codes = [...new Set([...(role === 'public' ? [] : everyRole), ...everyRoute, ...(operation.problems ?? [])])];
+  const own = [...(operation.problems ?? []), ...(isAboutChain(operation) ? (['recovery-missing'] as const) : [])];
+  const codes = [...new Set([...(role === 'public' ? [] : everyRole), ...everyRoute, ...own])];
   for (const status of new Set(codes.map((code) => problems[code][0]))) {
     const lines = codes.flatMap((code) => (problems[code][0] === status ? `- \`${code}\`: ${problems[code][1]}` : []));
     const isTemporary = status === 429 || status === 503;

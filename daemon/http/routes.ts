@@ -394,7 +394,7 @@ const operations = [
     summary: 'Can this node serve a user now? For a load balancer.',
     description: 'A refusal gives the same reason as /v1/why. Do not restart the node for it.',
     answer: schemas.ready,
-    problems: [...notReadyCodes, 'api-port-unavailable', 'certificate-unusable', 'read-refused'],
+    problems: [...notReadyCodes, 'api-port-unavailable', 'certificate-unusable', 'read-refused', 'recovery-missing'],
     handle({ replica, report, certificate, lacksUserPort, reporter }) {
       if (lacksUserPort()) return httpProblem('api-port-unavailable', undefined, { retryAfterSeconds: 1 });
 

@@ -48,6 +48,7 @@ import { addHostFacts, addHttpFacts, startSelfRequest } from './health-facts.ts'
 import type { Hosting, HostingParts } from './hosting.ts';
 import type { NodeContext } from './node-context.ts';
 import { chooseReadingKey, type OwnKey } from './node-keys.ts';
+import type { RecoveryWatch } from './recovery-watch.ts';
 import { Scrubber } from './scrubber.ts';
 import { computeSocketLimits } from './socket-limits.ts';
 
@@ -58,6 +59,7 @@ export interface RoleParts {
   readonly replica: ReplicaPort;
   readonly epochs: EpochChain;
   readonly disk: DiskWatch;
+  readonly recoveries: RecoveryWatch;
   readonly keys: readonly OwnKey[];
   /** The files of the open vote guards. */
   readonly signStatePaths: () => readonly string[];
@@ -116,6 +118,7 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
       detail: async (topic, account) =>
         topic === 'incidents' ? incidents.list : why.explainProgress(parseTopic(topic), account),
       isAuxiliaryAt: (height) => isAuxiliaryAt(epochs.documents, config.member, height),
+      lacksRecovery: () => lacksRecovery(role),
       mayRead: (reader) => access.mayRead(reader),
       named: new Set(Object.values(config.clients)),
       ownKeys: new Set(Object.values(given.config.clients)),
@@ -170,6 +173,7 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
 }
 
 const nodeKeyOf = ({ keys, epochs }: RoleParts) => chooseReadingKey(keys, epochs.last);
+const lacksRecovery = ({ recoveries }: RoleParts): boolean => recoveries.refresh().length > 0;
 
 /** Connects the metrics, the disk's watch and the quorum's clock to the replica. */
 function attachMonitoring({ config, logger, metrics, resources }: NodeContext, role: RoleParts): void {
@@ -217,7 +221,9 @@ function openApp(context: NodeContext, role: RoleParts, later: LaterParts) {
   const parts = { config, replica, epochs, nodes, time, damage, meter, logger, nodeKey, isDiskShort };
   // An auxiliary has no blocks to execute, and must not fetch a state instead (CHP-10).
   const isAuxiliary = isAuxiliaryIn(role.transport.self === null ? epochs.last : replica.document, config.member);
-  const hosting = isAuxiliary ? undefined : openHosting?.({ ...parts, ...role.gateway, ...later });
+  // [REC-54] A driver's own port would answer from a history that may have ended.
+  const hosting =
+    isAuxiliary || lacksRecovery(role) ? undefined : openHosting?.({ ...parts, ...role.gateway, ...later });
   const app = hosting && resources.closeOnExit(hosting);
 
   // This runs before the application closes, which may wait for a peer.
@@ -257,6 +263,7 @@ async function openReporter(
       app: app?.health,
       damage,
       tokens: new TokenStore(config.dataDir),
+      missingRecoveries: () => role.recoveries.refresh(),
       duplicates: () => transport().duplicateProcesses(),
       failures: () => transport().connectionFailures(),
       outflow: () => transport().outboundStats(),
@@ -318,6 +325,7 @@ async function openHttp(context: HttpContext, role: RoleParts, parts: HttpParts)
         config.http.signWithNodeKey ? nodeKeyOf(role) : SecretKey.generate(),
         context.genesis.chainId,
       ),
+      lacksRecovery: () => lacksRecovery(role),
       isLogDamaged: () => damage.has('log'),
       // Under `synod dev`, pages on this machine may use the node.
       listen: config.dev

@@ -115,6 +115,10 @@ export const problems = {
   unproved: [503, "too few members sign this replica's state"],
   damaged: [503, "this node's log is being healed, or its tokens are not restored yet; ask again, or ask another node"],
   'read-refused': [503, "the members refuse this observer's key; its operator must get a grant for that key"],
+  'recovery-missing': [
+    503,
+    'this node lacks a recovery that its operator has accepted, so its history may have ended; ask another node',
+  ],
   'api-port-unavailable': [503, 'this node cannot listen on the port for its users; `synod why` there says why'],
   'certificate-unusable': [503, 'this node has no usable TLS certificate and key; its log and `synod doctor` say why'],
   'loop-slow': [503, 'the event loop is late; restart the process'],

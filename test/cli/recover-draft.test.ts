@@ -1,14 +1,16 @@
 // `synod recover draft` reads each certificate by the protocol of its own epoch.
 // Suite: wide, every Node.
 
-import { writeFileSync } from 'node:fs';
+import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { describeRestoreNeeds } from '../../cli/node/restore-advice.ts';
-import { loadNodeFiles } from '../../cli/shared/node-files.ts';
+import { assertSignStateNotRolledBack, loadNodeFiles } from '../../cli/shared/node-files.ts';
 import { native } from '../../crypto/native.ts';
 import { ReceiptMaker } from '../../daemon/gateway/receipt-maker.ts';
 import { transactionReceipts } from '../../daemon/http/committed.ts';
+import { identityNotePathOf } from '../../keys/guard/file-identity.ts';
+import { createUnboundSignState } from '../../keys/guard/sign-state-file.ts';
 import { voteSigningBytes } from '../../protocol/base/certificate.ts';
 import { asReplicaId } from '../../protocol/base/types.ts';
 import { EpochChain } from '../../protocol/verify/verify.ts';
@@ -51,4 +53,18 @@ t.test('[REC-21] a network with too few operators is told that it has no recover
   const members = [first!, ...others.map(({ operatorKey: _, ...member }) => member)];
   const genesis = { ...files.genesis, initial: { ...files.genesis.initial, members } };
   t.match(describeRestoreNeeds({ ...files, genesis }), [/--new-key/, /no recovery is possible: 2 .* has 1$/]);
+});
+
+t.test('[FND-4] a refused freeze leaves a founder that has never started able to start', async (t) => {
+  const cwd = testdir(t);
+  await synod(['init', 'net', '--unencrypted', '--protocol', 'raft'], { cwd });
+  const { config, keys } = await loadNodeFiles(join(cwd, 'net/node-0'));
+  const key = keys[0]!;
+  // `synod init` binds its keys. A founder of a ceremony makes its key before the chain exists.
+  rmSync(key.signState);
+  rmSync(identityNotePathOf(key.signState), { force: true });
+  await createUnboundSignState(key.signState, key.owner.publicKey);
+
+  t.match(await synod(['recover', 'freeze', 'net/node-0', '--plan'], { cwd }), { stderr: /recovery-impossible/ });
+  await t.resolves(assertSignStateNotRolledBack(config, key));
 });

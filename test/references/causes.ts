@@ -187,6 +187,8 @@ const checks: CheckDescriptions = {
     "A client would refuse [the node's TLS certificate](../how-to/tls.md), or no handshake succeeds.",
     REPLACE_TLS_FILES,
   ],
+  'recovery-missing':
+    'The node has accepted the hash of [a recovery](../manual/recover.md#publish-the-recovery-to-clients-and-verifiers), and no node has shown it that recovery.',
   'read-refused': "The members refuse this observer's key, so the observer is not ready.",
   'users-fail':
     "[The node's users](health.md#the-nodes-users) get only failures, or a token has expired and must be rotated. The answer `not-granted` means that the token's grant has ended.",

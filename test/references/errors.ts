@@ -20,7 +20,7 @@ const exits: Record<keyof typeof EXIT, string> = {
   notProved: 'a file is not valid, or a change is refused',
   unreachable: 'no replica could be reached, or not in time',
   guilty: '`audit`: members are proved guilty; if chains fork, at least f+1',
-  tooFew: '`audit`: chains fork, and these files name fewer than f+1 members',
+  tooFew: '`audit`: these files cannot show whether chains fork, or name fewer than f+1 members for a fork',
   never:
     '`ledger`: these bytes are proved to be never applied, but another attempt may have paid; send again only with the same `--id` and `--first-attempt`',
   open: '`ledger`: the fate is unknown or pruned, or its proof could not be saved; send again only with the same `--id` and `--first-attempt`',
@@ -74,6 +74,7 @@ const unproved = [
   [['inclusion-unproven'], "its signers' keys are no longer in force; use `verify --renew`, or export again"],
   [['certificate-epoch', 'evidence-epoch'], 'of an unknown epoch; give `--epochs`'],
   [['recovery-unknown'], 'ask the operators for the hash of their recovery, and give it with `--recovery`'],
+  [['recovery-missing'], "only a recovery's hash is known; run `synod recover accept FILE`, or give `--epochs`"],
   [['chain-mismatch', 'chain-file-other-chain', 'epochs-file-other-chain'], 'of another network'],
   [['claim-false'], "a field of a node's answer differs from the proof in that answer"],
   [['claim-unchecked'], 'an answer with a claim that nothing proves; `verify --extract` saves only its proof'],

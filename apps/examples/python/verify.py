@@ -307,6 +307,11 @@ class Chain:
 
     def verify(self, data):
         """Returns what a file's bytes prove, or raises NotProved. Check that the result is about what you expect."""
+        facts = self.facts(data)
+        need(not self.missing, "an accepted recovery may have dropped this; give a recovered node's epochs with --epochs")
+        return facts
+
+    def facts(self, data):
         try:
             if data.startswith(tag('epochs')):
                 return self.add_epochs_file(data)
@@ -447,10 +452,7 @@ if __name__ == '__main__':
         chain = Chain(options.genesis.read_bytes(), options.recovery)
         if options.epochs:
             chain.add_epochs_file(options.epochs.read_bytes())
-        facts, missing = chain.verify(options.proof.read_bytes()), [each.hex() for each in chain.missing]
-        print(json.dumps(dict(facts, missingRecoveries=missing) if missing else facts))
-        for each in missing:
-            print(f'cannot tell whether the recovery {each} has dropped this; give --epochs', file=sys.stderr)
+        print(json.dumps(chain.verify(options.proof.read_bytes())))
         if len(chain.epochs) > 1:
             print("warning: no operator's authority for a change was checked; `synod verify` does that", file=sys.stderr)
     except (NotProved, OSError, *MALFORMED) as error:

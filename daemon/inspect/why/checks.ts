@@ -118,8 +118,18 @@ const findCertificateWarning = (kind: string) => (facts: NodeFacts) =>
   facts.certificate?.warnings.find((warning) => warning.kind === kind);
 export const CHECK_FAILED = 'check-failed';
 
+export const MISSING_RECOVERY_REMEDY =
+  'stop the node, and run `synod recover accept FILE` in its folder; if the hash is wrong or abandoned, delete its line in the file `recoveries`';
+export const describeMissingRecovery = (hash: string): string =>
+  `it neither votes nor serves, because it lacks the accepted recovery ${hash}`;
+
 /** These checks can explain an outage, and so come first. */
 export const blockingChecks = [
+  {
+    code: 'recovery-missing',
+    find: ({ report: { missingRecovery } }) => missingRecovery && describeMissingRecovery(missingRecovery),
+    remedy: MISSING_RECOVERY_REMEDY,
+  },
   { code: 'api-port-unavailable', find: ({ unboundPorts }) => unboundPorts?.find((port) => port.isForUsers) },
   { code: 'certificate-unusable', find: ({ certificate }) => certificate?.problem },
   {
@@ -345,7 +355,7 @@ const endsByItself = (cause: Cause): boolean =>
 /** True if /readyz fails, and the node will not become ready by itself. */
 export function isStuck({ report, certificate, unboundPorts }: NodeFacts): boolean {
   if (unboundPorts?.some((port) => port.isForUsers)) return true;
-  if (report.isReadRefused || certificate?.problem?.kind === 'unusable') return true;
+  if (report.missingRecovery || report.isReadRefused || certificate?.problem?.kind === 'unusable') return true;
 
   // A state that ends by itself must not hide one that does not.
   const lasting = diagnose(report).causes.filter((cause) => !endsByItself(cause));
