@@ -74,6 +74,8 @@ const POLL_MS_MIN = 900;
 const TRANSACTION_BYTES_USUAL = 8;
 /** The least size of an encoded transaction. */
 const TRANSACTION_BYTES_MIN = 3;
+/** [REC-54] A node that lacks an accepted recovery answers only these. A recovery's steps ask for its head and epochs. */
+const KINDS_ABOUT_NODE: readonly Frame['kind'][] = ['query-head', 'query-epochs', 'query-explain', 'query-detail'];
 
 export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWaiter, BundleSender {
   readonly account: TimeAccount;
@@ -233,6 +235,9 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
     if (isRefusal(frame)) return this.#disconnect(frame.refused);
     if (!isClientKind(frame.kind)) return this.#disconnect('kind-not-for-replicas');
     this.#gateway.meter.count('synod_client_frames_total', { kind: frame.kind });
+
+    if (this.#gateway.lacksRecovery?.() && !KINDS_ABOUT_NODE.includes(frame.kind))
+      return this.#disconnect('recovery-missing');
 
     // Only bundles may be relayed. Other frames must come from the key that the connection has proved [WIRE-20].
     if (frame.kind === 'submit') return this.#onSubmitFrame(frame);

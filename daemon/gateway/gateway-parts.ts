@@ -39,6 +39,7 @@ export interface GatewayParts {
   readonly roundRobin: RoundRobin;
   readonly uplink: UplinkQueue;
   readonly now: () => number;
+  readonly lacksRecovery?: (() => boolean) | undefined;
   mayRead(reader: Reader): boolean;
   readonly finality: RefusalFinality | undefined;
   /** Returns the members of the latest known epoch. */

@@ -78,6 +78,8 @@ export interface GatewayOptions {
   readonly epochs?: Pick<EpochChain, 'proofs' | 'endBlockOf'> & Partial<Pick<EpochChain, 'documents'>>;
   /** Keys of the clients that the operator has named, in hex. */
   readonly named?: ReadonlySet<string>;
+  /** [REC-54] Default: never. */
+  readonly lacksRecovery?: () => boolean;
   /** Default: every key may read. */
   readonly mayRead?: (reader: Reader) => boolean;
   /** True if this node is an auxiliary in the epoch that goes on from this height. Default: never. */
@@ -201,6 +203,7 @@ export class Gateway {
       finality: options.finality,
       latestMembers: () => (options.epochs?.documents?.at(-1) ?? replica.document).members,
       isAuxiliaryAt: options.isAuxiliaryAt ?? (() => false),
+      lacksRecovery: options.lacksRecovery,
       mayRead: options.mayRead ?? (() => true),
       encodedReport: options.report ?? (() => new Uint8Array()),
       replica,

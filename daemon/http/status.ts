@@ -8,6 +8,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import type { Epoch, JsonOf, ReplicaId } from '../../protocol/base/types.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
+import { describeMissingRecovery, MISSING_RECOVERY_REMEDY } from '../inspect/why/checks.ts';
 import { consensusToJson } from '../inspect/why/consensus.ts';
 import { diagnose, findNotReadyCause } from '../inspect/why/diagnosis.ts';
 import { marginToJson } from '../inspect/why/margin.ts';
@@ -20,7 +21,12 @@ import type { rules } from './schemas.ts';
 
 /** Returns null if the replica can serve a user now. Uses the codes and words of /v1/why. */
 export function findNotReadyReason(report: Report, document: EpochDocument) {
-  const { explanation } = report;
+  const { explanation, missingRecovery } = report;
+  if (missingRecovery !== undefined)
+    return {
+      code: 'recovery-missing' as const,
+      message: `${describeMissingRecovery(missingRecovery)}; ${MISSING_RECOVERY_REMEDY}`,
+    };
   if (report.isReadRefused) return { code: 'read-refused' as const, message: "the members refuse this node's key" };
 
   const cause = findNotReadyCause(diagnose(report).causes, report);

@@ -42,6 +42,8 @@ export interface RoleFacts extends RoleHistory {
   readonly latest: EpochMembership;
   /** The epoch in the guard of the key that `own` lists. Null if it lists none. */
   readonly guardEpoch: Epoch | null;
+  /** True if the node has accepted a recovery, and lacks its proof. */
+  readonly lacksRecovery?: boolean;
 }
 
 /** Returns the node's next role. The first case that applies decides. */
@@ -49,6 +51,9 @@ export function nextRole(situation: RoleFacts): Role {
   const { last, own, latest, guardEpoch } = situation;
   const goal = forcedObserverGoal(situation);
   if (goal !== null) return { kind: 'observer', until: goal };
+
+  // [REC-54] The recovery may have ended any epoch that the node knows.
+  if (situation.lacksRecovery) return { kind: 'observer', until: 'latest' };
 
   const isOver = latest.epoch > own.epoch;
   // [REC-7] A restored replica has only its current key, and the proofs of that key's epoch.

@@ -37,6 +37,7 @@ import { hostTime } from '../shared/quorum-clock.ts';
 import type { FileWatch } from './file-watch.ts';
 import type { LastWriteFile } from './last-write.ts';
 import type { NodeContext } from './node-context.ts';
+import type { RecoveryWatch } from './recovery-watch.ts';
 
 /** Signatures remembered as valid: a few windows of votes of a large cluster. */
 const SEEN_SIGNATURES_MAX = 8_192;
@@ -56,6 +57,7 @@ export interface LastingParts extends NodeContext {
   readonly clock: Clock;
   readonly lastWrite: LastWriteFile;
   readonly files: Pick<FileWatch, 'assertInPlace'>;
+  readonly recoveries: Pick<RecoveryWatch, 'refresh'>;
   readonly disk: { readonly isLow: boolean };
   readonly evidence: EvidenceStore;
   /** Null if recording is off. */
@@ -128,7 +130,11 @@ export function beginEpochRun(
     guard,
     clock,
     written: isByzantine(own.protocol) ? undefined : () => parts.lastWrite.recordPosition(log.position),
-    assertFilesInPlace: () => parts.files.assertInPlace(),
+    assertFilesInPlace: () => {
+      parts.files.assertInPlace();
+      // [REC-54] A newly accepted recovery stops the replica here, so no vote follows this write.
+      parts.recoveries.refresh();
+    },
     isDiskLow: () => disk.isLow,
     meter: metrics,
     logger,

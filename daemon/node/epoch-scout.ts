@@ -73,8 +73,6 @@ export interface ScoutParts {
   readonly onUnknownRules: (epoch: EpochDocument) => void;
   /** [REC-23] Called if operators have signed a recovery that this replica has not accepted. */
   readonly onUnknownRecovery: () => void;
-  /** [REC-35] Called once in crash-fault mode, if a recovery that is accepted here has ended this epoch or a later one. */
-  readonly onAcceptedRecovery: () => void;
   readonly logger: Logger;
 }
 
@@ -231,15 +229,11 @@ export class EpochScout {
     this.#reportRecovery(answer.code === 'recovery-unknown');
   }
 
-  /** Reports a recovery that the epochs show, or that a node has just answered with. */
+  /** Reports an unaccepted recovery that the epochs show, or that a node has just answered with. */
   #reportRecovery(wasRefused = false): void {
-    const { own, epochs, onUnknownRecovery, onAcceptedRecovery } = this.#parts;
+    const { epochs, onUnknownRecovery } = this.#parts;
     if (this.#closing.signal.aborted) return;
-
-    if (!isByzantine(own.protocol) && epochs.lastRecovered > own.epoch) {
-      this.close();
-      onAcceptedRecovery();
-    } else if (wasRefused || epochs.unacceptedRecovery !== null) onUnknownRecovery();
+    if (wasRefused || epochs.unacceptedRecovery !== null) onUnknownRecovery();
   }
 }
 

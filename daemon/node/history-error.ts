@@ -68,7 +68,7 @@ export const recoveryUnacceptedError = (epochsFile: string): HistoryError =>
   new HistoryError(
     'recovery-unknown',
     `the epochs in ${epochsFile} rest on a recovery that the file \`recoveries\` beside genesis.json does not list`,
-    'Run `synod recover accept HASH --network GENESIS.json` with each hash that the operators have published.',
+    'If the file `recoveries` is damaged, rename the file. Run `synod recover accept HASH --network GENESIS.json` with each hash that the operators have published.',
   );
 
 /** The error for a node that received two ends of one epoch, and cannot choose between them. */

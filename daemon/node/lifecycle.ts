@@ -26,15 +26,16 @@
 //   a member    epoch-run.ts, current-replica.ts, transfer-leadership.ts, departure.ts
 //   an observer observer-port.ts
 //   damage      log-healer.ts, state-repair.ts, log-conversion.ts, scrubber.ts, check-setup.ts, last-write.ts
-//   recovery    recovery-state.ts, recovered-epoch.ts
+//   recovery    recovery-state.ts, recovered-epoch.ts, recovery-watch.ts
 
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
+import { native } from '../../crypto/native.ts';
 import { GuardError, type KeyError } from '../../keys/errors.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
 import type { UnacceptedRecovery } from '../../protocol/verify/epoch-chain.ts';
 import { isDamage, StorageError } from '../../storage/errors.ts';
-import type { NodeConfig } from '../config.ts';
+import { loadGenesis, type NodeConfig } from '../config.ts';
 import { forcedObserverGoal, type ObserverGoal, type RoleHistory } from '../loop/role.ts';
 import type { Logger } from '../ports.ts';
 import { awaitLastBlockTaken, isLastBlockNeeded } from './departure.ts';
@@ -52,8 +53,8 @@ import { runObserver } from './observer.ts';
 /** `fatal`: the cause is logged. `refused`: why the node is no member. */
 export type LifecycleEnd = 'stopped' | 'fatal' | { readonly refused: KeyError };
 
-/** After `none`, the node chooses its role as at a start. */
-type RoleEnd = RoleHistory['last'] | Exclude<LifecycleEnd, 'stopped'>;
+/** After `none` and `recoveries-changed`, the node chooses its role as at a start. */
+type RoleEnd = RoleHistory['last'] | 'recoveries-changed' | Exclude<LifecycleEnd, 'stopped'>;
 
 export class NodeLifecycle {
   /** The error behind the end `fatal`. */
@@ -97,17 +98,30 @@ export class NodeLifecycle {
     );
 
     let last: RoleHistory['last'] = 'none';
+    let accepting = genesis;
     while (!this.#stopping.signal.aborted) {
       // A role would begin a new folder, which nobody has locked.
       if (!lock.isInPlace) throw new StorageError('storage-gone', { path: config.dataDir });
 
-      const end: RoleEnd = await this.#repairAndRunRole(genesis, keys, { mayObserve, last }).catch((error) =>
+      const end: RoleEnd = await this.#repairAndRunRole(accepting, keys, { mayObserve, last }).catch((error) =>
         this.#recordAndRethrow(error),
       );
       if (end === 'fatal' || typeof end === 'object') return end;
-      last = end;
+      if (end === 'recoveries-changed') accepting = await this.#reloadRecoveries(accepting);
+      last = end === 'recoveries-changed' ? 'none' : end;
     }
     return 'stopped';
+  }
+
+  /** [REC-54] Returns the genesis with the recoveries that are accepted now, and repeats a start's checks of the epochs. */
+  async #reloadRecoveries(before: Genesis): Promise<Genesis> {
+    const config = this.#config;
+    const loaded = loadGenesis(native, config.genesis);
+    // The next role reports a file that has become unreadable.
+    const genesis = 'refused' in loaded ? before : loaded.genesis;
+    await readEpochs(config.epochsFile, genesis, this.#logger, { isStart: true });
+    this.#hasFetchedEpochs = false;
+    return genesis;
   }
 
   async #repairAndRunRole(genesis: Genesis, keys: readonly OwnKey[], course: RoleHistory): Promise<RoleEnd> {
@@ -126,7 +140,10 @@ export class NodeLifecycle {
 
   async #runRole(genesis: Genesis, keys: readonly OwnKey[], course: RoleHistory): Promise<RoleEnd> {
     const healer = this.#healer;
-    if (healer.awaited !== null) return this.#runAsObserver(keys, healer.awaited.epoch).then(() => 'none');
+    if (healer.awaited !== null) {
+      const end = await this.#runAsObserver(keys, healer.awaited.epoch);
+      return end === 'recoveries-changed' ? end : 'none';
+    }
 
     const until = forcedObserverGoal(course);
     if (until === null && !this.#hasFetchedEpochs) {
@@ -186,7 +203,9 @@ export class NodeLifecycle {
     const healer = this.#healer;
     const signal = AbortSignal.any([this.#stopping.signal, healer.signal, ...ends]);
     this.onRoleStarted();
+    let haveRecoveriesChanged = false;
     const observing = runObserver({
+      onRecoveriesChanged: () => (haveRecoveriesChanged = true),
       config: this.#config,
       keys,
       until,
@@ -199,6 +218,7 @@ export class NodeLifecycle {
     // If the observer fails, only `run` reports that.
     this.#stopCurrentRole = () => new Promise((resolve) => observing.then(resolve, () => {}));
     const hasArrived = await observing.finally(() => (this.#stopCurrentRole = null));
+    if (haveRecoveriesChanged) return 'recoveries-changed';
     if (healer.signal.aborted) return 'none';
     return hasArrived ? 'arrived' : 'gave-up';
   }

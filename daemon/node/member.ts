@@ -77,11 +77,12 @@ import {
 import { startBackfill } from './observer.ts';
 import { openNodeLog, readHeadCertificate } from './own-log.ts';
 import { stopIfEpochRecovered } from './recovered-epoch.ts';
+import { RecoveryWatch } from './recovery-watch.ts';
 import { openServices, type Services } from './services.ts';
 import { watchLeadershipTransferRequests } from './transfer-leadership.ts';
 
-/** How a member ends by itself. The cause of `fatal` is logged; daemon/loop/role.ts explains the others. */
-export type NodeEnd = 'fatal' | 'epoch-ended' | 'behind';
+/** How a member ends by itself. The cause of `fatal` is logged; role.ts and recovery-watch.ts explain the others. */
+export type NodeEnd = 'fatal' | 'epoch-ended' | 'behind' | 'recoveries-changed';
 
 /** The result of a start, if the files give the node another role than that of a member. */
 type NoMember = { readonly until: ObserverGoal } | { readonly refused: KeyError };
@@ -114,6 +115,7 @@ interface Parts extends MemberContext, LastingParts {
   readonly epochs: EpochChain;
   readonly disk: DiskWatch;
   readonly files: FileWatch;
+  readonly recoveries: RecoveryWatch;
 }
 
 /** An epoch run that is ready but has not begun. */
@@ -219,11 +221,12 @@ export class MemberNode {
     const files = resources.closeOnExit(
       await FileWatch.open({ ...context, currentKey: () => guards.current.publicKey }),
     );
+    const recoveries = resources.closeOnExit(new RecoveryWatch(config, epochs));
     const lastWrite = resources.closeOnExit(new LastWriteFile(config.dataDir));
     const headCertificate = await readHeadCertificate(log);
 
     return new MemberNode(
-      { ...context, guards, lastWrite, epochs, log, clock: new Clock(), disk, files, evidence, recorder },
+      { ...context, guards, lastWrite, epochs, log, clock: new Clock(), disk, files, recoveries, evidence, recorder },
       { own, from: { log: recovered }, guard, marks: guard.state, self: membership.self, headCertificate },
     );
   }
@@ -246,7 +249,7 @@ export class MemberNode {
 
   /** Opens the ports for peers and clients. */
   async #openPorts(): Promise<void> {
-    const { config, keys, guards, epochs, disk, evidence, testHooks } = this.#parts;
+    const { config, keys, guards, epochs, disk, recoveries, evidence, testHooks } = this.#parts;
     const replica = this.#replica;
     const transport = transportSettingsFor(this.#parts, this.#epochRun);
     const signStates = keys.map(({ path }) => signStatePathOf(config, path));
@@ -257,6 +260,7 @@ export class MemberNode {
       replica,
       epochs,
       disk,
+      recoveries,
       keys,
       signStatePaths: () =>
         keys.flatMap(({ secret }, index) => (hasOpenGuard(secret.publicKey) ? signStates[index]! : [])),
@@ -291,6 +295,7 @@ export class MemberNode {
       );
 
     this.#epochRun.replica.start(this.#peers);
+    this.#watchForAcceptedRecovery();
     resources.closeOnExit(startBackfill(this.#parts));
     resources.closeOnExit(
       watchLeadershipTransferRequests(config, logger, () => this.#epochRun.replica.transferLeadership()),
@@ -313,6 +318,17 @@ export class MemberNode {
       this.#epochRun.replica.stop();
       this.#endFatally(files.gone.reason);
     });
+  }
+
+  /** [REC-54] Stops voting at once if the operator accepts a recovery that this node lacks. */
+  #watchForAcceptedRecovery(): void {
+    const { recoveries } = this.#parts;
+    const endRole = () => {
+      this.#epochRun.replica.stop();
+      this.#endRole('recoveries-changed');
+    };
+    if (recoveries.changed.aborted) endRole();
+    else recoveries.changed.addEventListener('abort', endRole);
   }
 
   /** Watches for the end of the current epoch, in this replica and among the other members. */
@@ -347,11 +363,6 @@ export class MemberNode {
         this.#services.transport.lacksRecovery = true;
         const running = { openGuards: [guards.current, guards.spare], stopVoting };
         stopIfEpochRecovered(epochs.unacceptedRecovery, { config, keys, epochs, own }, running).catch(this.#failRole);
-      },
-      onAcceptedRecovery: () => {
-        stopVoting();
-        // The stored proof keeps every later role and start out of this epoch (REC-34).
-        writeEpochs(config.epochsFile, epochs, genesis).then(() => this.#endRole('behind'), this.#failRole);
       },
       logger,
     });
@@ -519,7 +530,8 @@ function roleInEpoch(
 ): Role {
   const own = membershipStatusIn(document, config, keys);
   const latest = membershipStatusIn(epochs.last, config, keys);
-  return nextRole({ mayObserve, last, own, latest, guardEpoch: own.isMember ? guard.state.epoch : null });
+  const guardEpoch = own.isMember ? guard.state.epoch : null;
+  return nextRole({ mayObserve, last, own, latest, guardEpoch, lacksRecovery: epochs.missingRecoveries.length > 0 });
 }
 
 const guardStateIn = (guard: Guard, epoch: Epoch) =>

@@ -56,9 +56,6 @@ export const takesAnyNode = (following: ObserverContext): boolean =>
  * question for their epochs, both attempts run at once, and the first client wins. Returns null if both fail.
  */
 async function connectToNodes(following: ObserverContext, { hasEnoughMembers }: EpochRound): Promise<Client | null> {
-  // [REC-49] The question for the epochs has just failed to find an accepted recovery.
-  if (following.epochs.missingRecoveries.length > 0) return null;
-
   const { sources } = following.config;
   if (takesAnyNode(following)) {
     const all = following.nodes.all.map(({ name, url, expected }) => ({

@@ -23,6 +23,8 @@ export interface ObserveOptions extends Partial<Pick<NodeContext, 'openHosting'>
   readonly healer?: LogHealer;
   /** Stops the observer early. */
   readonly signal: AbortSignal;
+  /** [REC-54] Called if the observer ends because the recoveries that it lacks have changed. */
+  readonly onRecoveriesChanged?: () => void;
 }
 
 export interface ObserverContext extends ObserveOptions {

@@ -4,6 +4,7 @@
 import { toHex } from '../../crypto/bytes.ts';
 import { quorumsOf } from '../../protocol/base/modes.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
+import { MISSING_RECOVERY_REMEDY } from '../inspect/why/checks.ts';
 import type { Logger } from '../ports.ts';
 import { listOtherMembers } from '../remote/remote-nodes.ts';
 import { maybeLogUnknownRecovery } from './epoch-scout.ts';
@@ -55,5 +56,5 @@ export const warnOfFork = (logger: Logger, source: string): void =>
 const warnOfMissingRecovery = (logger: Logger, { missingRecoveries }: EpochChain): void =>
   logger.warn(
     { code: 'recovery-missing', recoveries: missingRecoveries.map(toHex) },
-    'no node shows this accepted recovery, so none is followed; if the operators have abandoned the recovery, delete its line in the file `recoveries`, and restart',
+    `no node shows this accepted recovery, so this node neither votes nor serves the chain; ${MISSING_RECOVERY_REMEDY}`,
   );

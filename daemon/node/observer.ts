@@ -19,6 +19,7 @@
 // Steps 1 to 3 are in observer-epochs.ts, observer-connect.ts and observer-checkpoints.ts.
 // An auxiliary of Cheap Paxos takes a checkpoint in place of steps 2 to 4 (daemon/loop/auxiliary.ts).
 // A log that has lost its state first gets one (state-repair.ts).
+// A node that lacks an accepted recovery only repeats step 1 (recovery-watch.ts).
 //
 // A broken connection only starts the steps again. If nodes show two histories and nothing here can choose between
 // them, the observer throws (history-error.ts).
@@ -43,7 +44,6 @@ import type { Decided } from '../../protocol/core.ts';
 import { Observer } from '../../protocol/engine/observer.ts';
 import { mustSkipTo } from '../../protocol/engine/recovery-state.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
-import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { isStateNear } from '../../storage/damage/rebuild.ts';
 import type { LogStore } from '../../storage/log-store.ts';
 import { keepsBlocksForApp } from '../config.ts';
@@ -56,7 +56,7 @@ import { loadAndUpdateEpochs, writeEpochs } from './epoch-files.ts';
 import { FileWatch } from './file-watch.ts';
 import { historyForkError } from './history-error.ts';
 import { type NodeContext, openNodeContext } from './node-context.ts';
-import { chooseReadingKey, membershipStatusIn, type OwnKey, probeGuard, withSignStates } from './node-keys.ts';
+import { chooseReadingKey, membershipStatusIn, probeGuard, withSignStates } from './node-keys.ts';
 import {
   checkpointDownloadDir,
   fetchCheckpointCertificate,
@@ -70,8 +70,9 @@ import { type EpochRound, isRecovering, type ObserveOptions, type ObserverContex
 import { fetchAndCompareEpochs, stopIfRecovered, warnOfFork } from './observer-epochs.ts';
 import { monotonicNow, ObserverPort } from './observer-port.ts';
 import { ObserverWriter } from './observer-writer.ts';
-import { openNodeLog } from './own-log.ts';
-import { openServices } from './services.ts';
+import { assertBlockInChain, openNodeLog } from './own-log.ts';
+import { RecoveryWatch } from './recovery-watch.ts';
+import { openServices, type RoleParts } from './services.ts';
 
 /** The interval between progress messages. */
 const progressMs = 2_000;
@@ -118,7 +119,12 @@ export async function runObserver(options: ObserveOptions): Promise<boolean> {
         ? isStateNear(observer, awaitedHeight)
         : observer.height >= awaitedHeight ||
           isObserverAtGoal(until, membershipStatusIn(observer.document, config, keys), epochs.last.epoch);
-    if (hasReachedGoal()) return true;
+    const lacksRecovery = () => epochs.missingRecoveries.length > 0;
+    if (!lacksRecovery() && hasReachedGoal()) return true;
+
+    // [REC-24] Never serve a block that a recovery has dropped.
+    const head = { epoch: observer.document.epoch, height: observer.height, hash: observer.hash };
+    if (epochs.lastRecovered > head.epoch) assertBlockInChain(head, epochs);
 
     // The member will look for its floor in the journal, and would take a trimmed one for a rollback [LOG-3].
     if (!healer?.awaited && membershipStatusIn(epochs.last, config, keys).isMember)
@@ -136,8 +142,11 @@ export async function runObserver(options: ObserveOptions): Promise<boolean> {
     });
     const currentKey = () => chooseReadingKey(keys, epochs.last).publicKey;
     const files = resources.closeOnExit(await FileWatch.open({ ...context, keys, currentKey }));
-    const signal = AbortSignal.any([options.signal, files.gone]);
-    await openObserverServices(context, port, epochs, keys, key.secret);
+    const recoveries = resources.closeOnExit(new RecoveryWatch(config, epochs));
+    recoveries.changed.addEventListener('abort', () => options.onRecoveriesChanged?.());
+    const signal = AbortSignal.any([options.signal, files.gone, recoveries.changed]);
+    const waitsForRecovery = lacksRecovery();
+    await openObserverServices(context, port, { epochs, keys, recoveries }, key.secret);
     resources.onExit(() => files.assertNotGoneAtEnd());
 
     const closing = new AbortController();
@@ -165,6 +174,19 @@ export async function runObserver(options: ObserveOptions): Promise<boolean> {
       epochs,
       unusedRound: null,
     };
+
+    // [REC-54] With the recovery, the node begins again, so that its files get all the checks of a start.
+    if (waitsForRecovery) {
+      while (!signal.aborted && lacksRecovery()) {
+        await fetchAndCompareEpochs(following);
+        if (lacksRecovery()) await sleepUnlessAborted(pauseMs, signal);
+      }
+      if (!lacksRecovery()) {
+        await following.saveEpochs();
+        options.onRecoveriesChanged?.();
+      }
+      return false;
+    }
 
     if (healer?.awaited?.lacksState) await repairLostState(following, healer, awaitedHeight);
 
@@ -197,8 +219,7 @@ export async function runObserver(options: ObserveOptions): Promise<boolean> {
 async function openObserverServices(
   context: NodeContext,
   port: ObserverPort,
-  epochs: EpochChain,
-  keys: readonly OwnKey[],
+  { epochs, keys, recoveries }: Pick<RoleParts, 'epochs' | 'keys' | 'recoveries'>,
   secret: SecretKey,
 ): Promise<void> {
   const { config, metrics, logger, resources } = context;
@@ -213,6 +234,7 @@ async function openObserverServices(
     replica: port,
     epochs,
     disk,
+    recoveries,
     keys,
     signStatePaths: () => [],
     gateway: { publicKey: () => secret.publicKey, signStatement },

@@ -77,7 +77,7 @@ export async function assertSegmentsInChain(log: LogStore, epochs: EpochChain): 
 }
 
 /** [REC-24] [EPO-30] @throws HistoryError history-fork if the known end of the block's epoch rules the block out */
-function assertBlockInChain(block: Parameters<EpochChain['rulesOutBlock']>[0], epochs: EpochChain): void {
+export function assertBlockInChain(block: Parameters<EpochChain['rulesOutBlock']>[0], epochs: EpochChain): void {
   if (!epochs.rulesOutBlock(block)) return;
   const { epoch, height } = block;
   const isRecovered = epochs.endBlockOf(epoch)?.recovery !== undefined;

@@ -71,6 +71,7 @@ export interface ReporterParts extends Pick<WatchParts, 'key' | 'urlOf'> {
   readonly disk?: { readonly outlook: SelfReport['disk'] };
   readonly damage?: { readonly all: Report['damage'] };
   readonly tokens?: { readonly areLost: boolean };
+  readonly missingRecoveries?: () => readonly string[];
   readonly duplicates?: (() => Duplicate[]) | undefined;
   readonly failures?: (() => Report['failures']) | undefined;
   readonly outflow?: () => Outflow;
@@ -289,6 +290,7 @@ export class Reporter {
       throttled: replica.throttledPeers?.(),
       reach: replica.memberReachability?.(),
       isReadRefused: replica.isReadRefused?.(),
+      missingRecovery: this.#parts.missingRecoveries?.()[0],
       isUplinkFull: this.#isUplinkFull,
       slowUplink: this.#uplinkMeter.slow,
       writingMs: Math.round(replica.currentWriteMs()),

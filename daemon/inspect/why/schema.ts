@@ -178,6 +178,7 @@ export const reportSchema = z.object({
     .optional()
     .describe('Only at an observer: `have` of the `of` members answer it, and `need` make a quorum.'),
   isReadRefused: z.boolean().optional().describe('Only at an observer: true while the members refuse its key.'),
+  missingRecovery: hash.optional().describe('A recovery that the node has accepted, and whose proof it lacks.'),
   isLagging: z.boolean().optional().describe('True if the state is being rebuilt, or is overdue while others are not.'),
   /** Null if the node runs no application. Absent if the report is simulated or recorded. */
   state: z

@@ -121,9 +121,9 @@ for (const protocol of casesOf(withEqualLogs, ['fast-paxos']))
     const net = await startWithBackup(t, protocol);
     await rehearseRecovery(net, 'backup');
     const { digest } = readControlFile(net.path('recovery.json'));
-    await net.ok('recover', 'accept', toHex(digest), '--network', 'net/node-0');
     for (const name of old) net.start(name);
     await net.write('node-0');
+    await net.ok('recover', 'accept', toHex(digest), '--network', 'net/node-0', '--force');
 
     net.start('node-2');
     t.match(await net.exitOf('node-1'), stopped);

@@ -164,7 +164,6 @@ t.test(
             if (verdict === 'none') resolve('none');
           },
           onUnknownRecovery: () => {},
-          onAcceptedRecovery: () => {},
           onLeftBehind: () => resolve('behind'),
           onFork: (at) => resolve(`forked at ${at}`),
           logger,
