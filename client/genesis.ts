@@ -2,7 +2,7 @@
 // The genesis document is the root of trust: it names the first members, and each later epoch is proved from there.
 // A recovery breaks that chain of proofs, so the caller must accept it explicitly, by its hash.
 
-import { type Bytes, equalBytes, fromHex } from '../crypto/bytes.ts';
+import { type Bytes, equalBytes, fromHex, toHex } from '../crypto/bytes.ts';
 import { native } from '../crypto/native.ts';
 import type { Crypto } from '../crypto/provider.ts';
 import { asHash } from '../protocol/base/types.ts';
@@ -52,16 +52,16 @@ export function addEpochProofsInOrder(epochs: EpochChain, proofs: readonly Bytes
 export const chainIdOf = (genesisBytes: Bytes): Bytes => readGenesis(native, genesisBytes).chainId;
 
 /**
- * On success, this chain has ordered the returned transaction at the returned position. The check needs no network.
- * It throws for a bad receipt, so that no caller can overlook a refusal.
+ * On success, the returned transaction is in the log at the returned position, and no recovery in `recoveries` has
+ * dropped it. Works offline, and throws for a bad receipt, so that no caller can overlook a refusal.
  *
  * @param text the receipt as JSON, from `JSON.stringify(receipt)` or from the HTTP API
- * @param options.recoveries hashes, in hex, of the recoveries that the verifier accepts. If it lacks the proof of
- *   one, the result has `missingRecoveries`.
+ * @param options.recoveries hashes, in hex, of the recoveries that the verifier accepts
  * @param options.epochs the epochs that the verifier knows: `client.epochs`, or its `proofs`, which are verified at
  *   each call
  * @throws {@link ClientError} `receipt-invalid`, with the cause in `details.reason`.
  * @throws {@link ClientError} `proof-outdated` if its signers' keys are no longer in force.
+ * @throws {@link ClientError} `recovery-missing` if neither `epochs` nor the receipt proves one of `recoveries`.
  * @throws {@link ClientError} `genesis-invalid`, `genesis-older`, `option-unknown` or `option-invalid` for the other
  *   arguments.
  */
@@ -84,6 +84,8 @@ export function verifyReceipt(
 
   const proven = verifyTransactionReceipt(text, { genesis, crypto: native, epochs });
   if (!('refused' in proven)) return proven;
+  if (proven.refused === 'recovery-missing')
+    throw new ClientError('recovery-missing', { recoveries: epochs.missingRecoveries.map(toHex) });
   const code = proven.refused === 'inclusion-unproven' ? 'proof-outdated' : 'receipt-invalid';
   throw new ClientError(code, { reason: proven.refused });
 }

@@ -10,11 +10,12 @@
 //   4. Print the culprits. With `--out`, write the proofs to a file that anybody can check with `synod verify`.
 //
 // A member is named only for signatures of its own key. So the files may come from the suspects themselves, and no file
-// can frame an honest member. The result is one of three:
+// can frame an honest member. The result is one of four:
 //   clean     Nothing is proved against anybody. Exit code 0.
 //   guilty    Members are named; after a fork, at least f+1. Exit code 5.
 //   too-few   The chains fork, but these files name fewer than f+1. The output says which files would help.
 //             Exit code 6.
+//   unknown   Nothing is proved, but blocks are missing between the files, so they may be of two histories. Exit code 6.
 //
 // Example: of four members, node-0, node-1 and node-2 have committed block A at height 7 in view 0. node-0, node-1 and
 // node-3 have committed block B at the same height and view. node-0 and node-1 have signed both, and are named. If B
@@ -29,7 +30,7 @@ import {
   isEvidenceFile,
   readEvidenceFile,
 } from '../../client/proofs/evidence-file.ts';
-import { CHECK_GENESIS } from '../../client/proofs/not-proved.ts';
+import { CHECK_GENESIS, invalidProofError } from '../../client/proofs/not-proved.ts';
 import { describeOffence } from '../../client/proofs/offences.ts';
 import { peekFirstBytes } from '../../client/proofs/verify-proof.ts';
 import { readAllUpTo } from '../../client/read-whole.ts';
@@ -50,12 +51,14 @@ import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { type OutputFile, overwriteOption, planOutput } from '../shared/output-files.ts';
 import { chainDataMode, EVIDENCE_FILE } from '../shared/proof-file.ts';
+import { loadRecoveryProofs, recoveryProofsFile } from '../shared/recovery-proofs.ts';
 import {
   type ComparedChains,
   compareChainFiles,
   findForkAboveEpochEnd,
   findForkInEpochProofs,
   findGapsBelowEpochEnds,
+  findGapsBetweenFiles,
   findRunsPastEpochEnds,
   type MissingBlocks,
   type OpenedFile,
@@ -66,8 +69,9 @@ const define = () =>
   offlineCommand('forks')
     .summary('find a fork, and name the members that caused it')
     .description(
-      'Compare the exported chains and the evidence of several replicas offline, to find a fork and name the ' +
-        'members that signed conflicting messages. This works only for pbft networks.',
+      'On success, the given chains are parts of one history, and the files prove nothing against any member. ' +
+        'The command compares the exported chains and the evidence of several replicas offline. After a fork, it ' +
+        'names the members that signed conflicting messages. This works only for pbft networks.',
     )
     .argument(
       '<files...>',
@@ -94,9 +98,9 @@ A member is named as it was called at the time of its offence.
 
 Exit codes:
   0  Nothing is proved against any member.
-  3  A file is invalid.
+  3  A file is invalid, or no file shows a recovery that you have accepted.
   5  Members are proved guilty. After a fork, these are at least f+1: more than the network tolerates.
-  6  The chains fork, but these files are not enough to name f+1 members.
+  6  These files are not enough to tell whether the chains fork, or to name f+1 members for a fork.
 
 Examples:
   $ synod audit forks north.chain south.chain --network genesis.json
@@ -128,6 +132,8 @@ async function auditForks(files: readonly string[], options: Options): Promise<v
 
   // Each file of epochs is a source of its own, because two of them may show the fork.
   const known = listEpochsFiles(trusted, options.epochs).map((file) => ({ file, epochs: loadEpochs(genesis, file) }));
+  const recovered = loadRecoveryProofs(trusted.genesisFile, genesis);
+  if (recovered !== undefined) known.push({ file: recoveryProofsFile(trusted.genesisFile), epochs: recovered });
   const others: Source[] = [...opened, ...known];
   const read = await compareChainFiles(chains, genesis, others);
   if ('refused' in read) throw invalidInputError(read.file, read.refused, read.problem);
@@ -150,12 +156,34 @@ async function auditForks(files: readonly string[], options: Options): Promise<v
     auditor.addContinuation(continuation, epochs);
 
   const fork = lowerFork(read.fork ?? findForkInEpochProofs(sources), findForkAboveEpochEnd(sources, read.epochs));
-  const report = auditor.report(fork);
-  const comparison = { ...read, fork, gaps: fork === null ? findGapsBelowEpochEnds(sources, read.epochs) : [] };
+  const found = auditor.report(fork);
+  const gaps = fork === null ? listGaps(sources, read.epochs) : [];
+  const comparison = { ...read, fork, gaps };
+
+  // [REC-50] Evidence holds in every history, but a recovery may have dropped the blocks of a chain file.
+  const lacksRecovery = sources.every(({ epochs }) => epochs.missingRecoveries.length > 0);
+  if (found.verdict === 'clean' && chains[0] !== undefined && lacksRecovery) throw missingRecoveryError(chains[0].file);
+  const report: Result = found.verdict === 'clean' && gaps.length > 0 ? { ...found, verdict: 'unknown' } : found;
 
   if (out !== undefined) await writeProofs(out, genesis, report);
   await (options.json ? writeJson(auditToJson(comparison, report)) : writeLine(describeAudit(comparison, report)));
-  process.exitCode = { clean: EXIT.ok, guilty: EXIT.guilty, 'too-few': EXIT.tooFew }[report.verdict];
+  process.exitCode = { clean: EXIT.ok, guilty: EXIT.guilty, 'too-few': EXIT.tooFew, unknown: EXIT.tooFew }[
+    report.verdict
+  ];
+}
+
+type Result = Omit<AuditReport, 'verdict'> & { readonly verdict: AuditReport['verdict'] | 'unknown' };
+
+/** Returns the blocks without which a chain file cannot be compared with the end of its epoch, or with another file. */
+function listGaps(sources: readonly Source[], files: ComparedChains['epochs']): MissingBlocks[] {
+  const belowEnds = findGapsBelowEpochEnds(sources, files);
+  return belowEnds.length > 0 ? belowEnds : findGapsBetweenFiles(files);
+}
+
+function missingRecoveryError(file: string): CommandError {
+  const { problem, remedy } = invalidProofError('recovery-missing').details;
+  const sentence = `not proved: ${file}: ${problem}`;
+  return new CommandError({ refused: 'recovery-missing', sentence, remedy: String(remedy) });
 }
 
 /** Returns the longest epoch chain among the sources. */
@@ -211,7 +239,7 @@ function verifyAgainstAnySource(
 /**
  * Writes a self-contained evidence file. If two histories have different members, uses the history that proves most.
  */
-async function writeProofs(out: OutputFile, genesis: Genesis, { culprits }: AuditReport): Promise<void> {
+async function writeProofs(out: OutputFile, genesis: Genesis, { culprits }: Result): Promise<void> {
   const all = culprits.flatMap(({ proofs }) => proofs.map(({ piece }) => piece));
   if (all.length === 0) return printNotice(`${out.path}: not written, because nothing is proved`);
 
@@ -251,7 +279,7 @@ type ChainComparison = Pick<ComparedChains, 'files' | 'fork'> & { readonly gaps:
 
 function describeAudit(
   { files, fork, gaps }: ChainComparison,
-  { epoch, n, culprits, verdict, f, needs }: AuditReport,
+  { epoch, n, culprits, verdict, f, needs }: Result,
 ): string[] {
   const lines: string[] = files.map(({ file, from, to }) => `${file}: blocks ${from} to ${to} hold`);
 
@@ -278,6 +306,7 @@ function describeAudit(
   }
 
   if (verdict === 'clean') lines.push('nothing is proved against anybody');
+  else if (verdict === 'unknown') lines.push('these files cannot tell whether the chains fork:');
   else if (fork !== null) {
     const count = `${culprits.filter((each) => each.epoch === epoch).length} of ${n} members`;
     lines.push(
@@ -288,9 +317,9 @@ function describeAudit(
   }
 
   for (const need of needs) lines.push(`  ${describeMissingInput(need)}`);
-  for (const { file, epoch: ended, from, to } of gaps)
+  for (const { file, from, to } of gaps)
     lines.push(
-      `${file} may be of another history than the one that ended epoch ${ended}: to compare them, give a chain file that holds the blocks ${from} to ${to}`,
+      `${file} may be of another history than the other files: to compare them, give a chain file that holds the blocks ${from} to ${to}`,
     );
   return lines;
 }
@@ -308,7 +337,7 @@ function describeMissingInput(need: Need): string {
   return `${why}; at hand: ${given.join(', ')}${isAll ? ', which do not lead to the later block: ask replicas that hold it for theirs' : ''}`;
 }
 
-function auditToJson({ files, fork, gaps }: ChainComparison, { epoch, culprits, verdict, f, needs }: AuditReport) {
+function auditToJson({ files, fork, gaps }: ChainComparison, { epoch, culprits, verdict, f, needs }: Result) {
   return {
     verdict,
     epoch,

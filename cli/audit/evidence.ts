@@ -41,8 +41,8 @@ const define = () =>
   networkCommand('evidence')
     .summary('list proofs that members have signed conflicting messages')
     .description(
-      'List the evidence that the replicas have stored: proofs that a member has signed conflicting messages ' +
-        '(equivocation, double-signing). Each proof is verified before it is shown.',
+      'On success, each listed member has provably signed conflicting messages (equivocation, double-signing), and ' +
+        'an empty list means that every asked replica has answered and keeps no such evidence.',
     )
     .option(
       '--offline',
@@ -62,7 +62,7 @@ const define = () =>
       `
 The command asks each replica whose HTTP API is known. If a replica's HTTP API is reachable only on its own host,
 run the command there with --offline.
-The exit code is 4 if no replica answers.
+The exit code is 4 if no replica answers, or if no evidence is found and an answer is missing or incomplete.
 
 Examples:
   $ synod audit evidence --network net
@@ -79,6 +79,8 @@ export const evidenceCommand = () => define().action(listEvidence);
 interface SourceRecords {
   readonly from: string;
   readonly records: readonly { readonly record: EvidenceRecord; readonly evidence: EvidenceFile }[];
+  /** False if a file or a record was left out. */
+  readonly isWhole: boolean;
 }
 
 interface MergedPiece {
@@ -89,7 +91,9 @@ interface MergedPiece {
 
 async function listEvidence(options: Options): Promise<void> {
   const file = planOutput('--out', options.out, { kind: EVIDENCE_FILE, overwrite: options.overwrite });
-  const { genesis, epochs, sources } = await (options.offline ? readNodeEvidence : fetchNetworkEvidence)(options);
+  const { genesis, epochs, sources, silent } = await (options.offline ? readNodeEvidence : fetchNetworkEvidence)(
+    options,
+  );
   const { records, found, views } = mergeEvidence(sources);
 
   if (file !== undefined) {
@@ -97,6 +101,15 @@ async function listEvidence(options: Options): Promise<void> {
     else
       await file.write(encodeProvenEvidenceFile(genesis, records, { epochs, crypto: native }), chainDataMode(epochs));
   }
+
+  const incomplete = [...silent, ...sources.flatMap(({ from, isWhole }) => (isWhole ? [] : from))];
+  if (found.length === 0 && incomplete.length > 0)
+    throw new CommandError({
+      code: 'evidence-incomplete',
+      sentence: `no evidence was found, but the answer of ${incomplete.join(', ')} is missing or incomplete`,
+      remedy:
+        'If a replica is down, use --offline on its host. If a file in its data/evidence is invalid, move that file away.',
+    });
 
   if (options.json === true) {
     const pieces = found.map(({ id, proven: { culprit, conflict }, keptBy }) => ({
@@ -132,16 +145,25 @@ interface CollectedEvidence {
   /** The known epochs, including those that the sources prove. */
   readonly epochs: EpochChain;
   readonly sources: SourceRecords[];
+  /** The replicas that were asked, and have not answered. */
+  readonly silent: readonly string[];
 }
 
-type History = Omit<CollectedEvidence, 'sources'>;
+type History = Pick<CollectedEvidence, 'genesis' | 'epochs'>;
 
 async function readNodeEvidence(options: Options): Promise<CollectedEvidence> {
   const config = readNodeConfig(options);
   const { genesis, epochs } = readNetwork(options);
-  const bytes = await collectEvidenceFile(config.evidenceDir, genesis, epochs);
-  const records = bytes === null ? [] : verifyEvidenceRecords(config.member, { genesis, epochs }, bytes).records;
-  return { genesis, epochs, sources: [{ from: config.member, records }] };
+  const from = config.member;
+  let isDamaged = false;
+  const bytes = await collectEvidenceFile(config.evidenceDir, genesis, epochs, (problem) => {
+    printNotice(`${from}: left out a file: ${problem}`);
+    isDamaged = true;
+  });
+
+  const { records, isWhole } =
+    bytes === null ? { records: [], isWhole: true } : verifyEvidenceRecords(from, { genesis, epochs }, bytes);
+  return { genesis, epochs, sources: [{ from, records, isWhole: isWhole && !isDamaged }], silent: [] };
 }
 
 async function fetchNetworkEvidence(options: Options): Promise<CollectedEvidence> {
@@ -150,22 +172,27 @@ async function fetchNetworkEvidence(options: Options): Promise<CollectedEvidence
   const epochs = await fetchLatestEpochs(network);
 
   const sources: SourceRecords[] = [];
+  const silent: string[] = [];
   const unknown = replicas.filter(({ name }) => !endpoints.some((endpoint) => endpoint.name === name));
   for (const { name: known, api } of [...endpoints, ...unknown.map(({ name }) => ({ name, api: null }))]) {
     const name = known ?? hidePasswordOf(`${api?.url}`);
     const answering = api === null || known === null ? undefined : await fetchStatus(api, options.timeout);
     if (answering && answering.node.name !== known) {
       printNotice(`${name}: another replica answers at ${api?.url}; run this with --offline on its host`);
+      silent.push(name);
       continue;
     }
 
     const theirs = api === null ? null : await fetchEvidence(name, api, { genesis, epochs }, options.timeout);
     if (api === null) printNotice(`${name}: its HTTP API is not known; run this with --offline on its host`);
-    else if (theirs === null) printNotice(`${name}: no answer from ${api.url}`);
-    if (theirs !== null) sources.push(theirs);
+    else if (theirs !== null) sources.push(theirs);
+    else {
+      printNotice(`${name}: no answer from ${api.url}`);
+      silent.push(name);
+    }
   }
 
-  if (sources.length > 0) return { genesis, epochs, sources };
+  if (sources.length > 0) return { genesis, epochs, sources, silent };
   throw new CommandError({
     code: 'no-replica-answers',
     sentence: `none of ${replicas.length} replicas answered`,
@@ -185,27 +212,35 @@ async function fetchEvidence(
 
   const records: SourceRecords['records'][number][] = [];
   let bytes = 0;
+  let isWhole = true;
   for (const [index, id] of ids.entries()) {
     const { filesMax, bytesMax } = evidenceLimitsPerReplica(history.epochs);
     if (index >= filesMax || bytes > bytesMax) {
       printNotice(`${from}: left out ${ids.length - index} files: it sends more than a replica keeps`);
-      break;
+      return { from, records, isWhole: false };
     }
 
     const fileBytesMax = evidenceBytesMax(history.epochs);
     const answer = await api.fetchRaw(`/v1/evidence/${encodeURIComponent(id)}`, timeoutMs, fileBytesMax);
     if (answer === null) {
       printNotice(`${from}: left out a file: it is late or too large`);
+      isWhole = false;
       continue;
     }
     // A new-view that was dropped since the list was made is no reason to lose the rest.
-    if (answer.status >= 400) continue;
+    if (answer.status === 404) continue;
+    if (answer.status >= 400) {
+      printNotice(`${from}: left out a file: the answer has the status ${answer.status}`);
+      isWhole = false;
+      continue;
+    }
 
     const file = verifyEvidenceRecords(from, history, answer.body);
     for (const record of file.records) records.push(record);
     bytes += answer.body.length - file.proofBytes;
+    isWhole &&= file.isWhole;
   }
-  return { from, records };
+  return { from, records, isWhole };
 }
 
 /** [ACC-2] Returns the most files that an honest replica keeps, and their bytes without epoch proofs. */
@@ -229,11 +264,12 @@ function verifyEvidenceRecords(from: string, { genesis, epochs }: History, file:
   const inside = decodeEvidenceFile(file, genesis.chainId);
   if ('refused' in inside) {
     printNotice(`${from}: left out a file: ${inside.problem} [${inside.refused}]`);
-    return { records, proofBytes: 0 };
+    return { records, proofBytes: 0, isWhole: false };
   }
 
   const proofs = new LeadingProofs(epochs);
   let proofBytes = 0;
+  let isWhole = true;
   for (const { sort, bytes } of inside) {
     // A view would keep the whole file in memory, and every file repeats the epoch proofs.
     const record = { sort, bytes: new Uint8Array(bytes) };
@@ -241,18 +277,19 @@ function verifyEvidenceRecords(from: string, { genesis, epochs }: History, file:
       const problem = proofs.verifyNext(record.bytes);
       if (problem !== null) {
         printNotice(`${from}: left out a file: ${problem.problem} [${problem.refused}]`);
-        break;
+        return { records, proofBytes, isWhole: false };
       }
       proofBytes += proofRecordsBytes([bytes]);
       continue;
     }
 
     const evidence = readEvidenceFile(encodeEvidenceFile(genesis.chainId, [record]), genesis, native, epochs);
-    if ('refused' in evidence)
+    if ('refused' in evidence) {
       printNotice(`${from}: skipped an invalid record: ${evidence.problem} [${evidence.refused}]`);
-    else records.push({ record, evidence });
+      isWhole = false;
+    } else records.push({ record, evidence });
   }
-  return { records, proofBytes };
+  return { records, proofBytes, isWhole };
 }
 
 /** Merges the pieces and new-views of all sources, without duplicates. */

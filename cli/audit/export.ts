@@ -41,8 +41,8 @@ const define = () =>
   readerCommand('export')
     .summary('save blocks to a file that can be verified offline')
     .description(
-      'Save decided blocks, with the signatures that prove them, to a file (a chain file). Anybody who has the ' +
-        'genesis file can check that file with `synod verify`.',
+      'On success, the file holds every block of the range, with the signatures that have decided it. Anybody who ' +
+        'has the genesis file can check this chain file with `synod verify`.',
     )
     .requiredOption('--out <file>', 'the new file to write; it appears only when the export is complete')
     .addOption(overwriteOption(CHAIN_FILE))

@@ -60,6 +60,9 @@ export interface ChainSource extends Source {
   /** Heights of its first and its last block, as far as it was read. */
   readonly from: number;
   readonly to: number;
+  /** The hashes of the block before its first one, and of its last one, in hex. */
+  readonly parentHash: string;
+  readonly lastHash: string;
 }
 
 const openTestimonyVerifier = (...of: ConstructorParameters<typeof AuditChainReader>) => new AuditChainReader(...of);
@@ -73,6 +76,8 @@ class ChainCursor {
   problem: EvidenceFileProblem | null = null;
   from = 0;
   to = 0;
+  parentHash = '';
+  lastHash = '';
   readonly runs = new AuditBlockRuns();
 
   constructor({ file, chunks }: OpenedFile, genesis: Genesis) {
@@ -94,7 +99,10 @@ class ChainCursor {
     this.runs.add(value);
     this.current = value;
     this.to = value.header.height;
-    if (this.from === 0) this.from = this.to;
+    this.lastHash = toHex(value.hash);
+    if (this.from > 0) return;
+    this.from = this.to;
+    this.parentHash = toHex(value.header.parent);
   }
 
   get height(): number {
@@ -304,9 +312,20 @@ export function findGapsBelowEpochEnds(sources: readonly Source[], files: readon
   });
 }
 
-/** Returns the highest block reachable from this height through overlapping files. */
+/** Returns the missing ranges between files that neither overlap nor continue each other, and so were not compared. */
+export function findGapsBetweenFiles(files: readonly ChainSource[]): MissingBlocks[] {
+  const sorted = files.toSorted((a, b) => a.from - b.from);
+  return sorted.slice(1).flatMap(({ file, from, parentHash }, index) => {
+    const below = sorted.slice(0, index + 1).reduce((a, b) => (b.to > a.to ? b : a));
+    if (from <= below.to || parentHash === below.lastHash) return [];
+    const epoch = below.runs.epoch!; // a valid file has a block
+    return [{ file, what: 'blocks', epoch, from: asHeight(below.to), to: asHeight(from) } as const];
+  });
+}
+
+/** Returns the highest block reachable from this height through overlapping or adjacent files. */
 function highestReachableHeight(height: number, files: readonly ChainSource[]): number {
-  const farther = files.find(({ from, to }) => from <= height && to > height);
+  const farther = files.find(({ from, to }) => from <= height + 1 && to > height);
   return farther === undefined ? height : highestReachableHeight(farther.to, files);
 }
 

@@ -3,8 +3,8 @@
 //
 // The command trusts only the genesis document and the hashes of accepted recoveries. So it never takes the genesis
 // document from the current folder by default, which the sender of the file may have filled. Only `--renew` uses the
-// network. The epochs come from `--epochs` and from the named folder. If neither has any, the command says what it has
-// assumed.
+// network. The epochs come from the accepted recoveries' files, from `--epochs` and from the named folder. Without the
+// last two, the command says what it has assumed.
 //
 // Several files share the loaded epochs, and a cache of valid signatures. The epochs that one file proves do not count
 // for the next, so each file gets the verdict that it would get alone. verdicts.ts prints those verdicts.
@@ -45,6 +45,7 @@ import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { overwriteOption, PRIVATE, planOutput, updateFile } from '../shared/output-files.ts';
 import { chainDataMode, JSON_PROOF } from '../shared/proof-file.ts';
+import { loadRecoveryProofs } from '../shared/recovery-proofs.ts';
 import { decodeSavedTransaction, SAVED_TRANSACTION_BYTES_MAX } from '../shared/saved-transaction.ts';
 import { looksLikeHash, parseHash, parseOrThrow } from '../shared/values.ts';
 import { printVerdicts, type Verdict } from './verdicts.ts';
@@ -56,9 +57,10 @@ const define = () =>
   readerCommand('verify')
     .summary('verify receipts or other proofs offline')
     .description(
-      'Verify proofs offline, against the genesis file that --network names, and the epochs that the nodes in ' +
-        'that folder know. The exit code is 3 if a proof is invalid. With several files, each gets its own verdict, ' +
-        'and the exit code is 0 only if all are proved.',
+      'On success, the printed facts of each file are true of this network, and no recovery that you have accepted ' +
+        'has dropped them. The command works offline, with the genesis file that --network names, and the epochs ' +
+        'that the nodes in that folder know. The exit code is 3 if a proof is invalid, or if these files cannot ' +
+        'tell. With several files, each gets its own verdict.',
     )
     .argument(
       '<file...>',
@@ -86,7 +88,7 @@ const define = () =>
       '--recovery <hash>',
       "for this call, trust the disaster recovery with this hash, which the network's operators publish; a proof " +
         'from after a recovery is refused unless you give this option or have run `synod recover accept`; repeat ' +
-        'for several; only --epochs with that recovery rules out an earlier proof that the recovery has dropped',
+        'for several; an earlier proof also needs --epochs with that recovery',
       (text: string, before: readonly string[] = []): readonly string[] => [...before, toHex(parseHash(text))],
     )
     .option('--json', 'print JSON; with several files, one line for each')
@@ -197,7 +199,7 @@ async function withBasis<T>(trusted: TrustedFiles, options: Options, work: (basi
 
 function loadOfflineBasis(trusted: TrustedFiles, options: Options): Basis {
   const { genesis } = trusted;
-  const loaded = loadKnownEpochs(genesis, trusted, options.epochs);
+  const loaded = loadKnownEpochs(genesis, trusted, options.epochs, loadRecoveryProofs(trusted.genesisFile, genesis));
 
   // With the cache, a certificate that many receipts share is verified once.
   const epochs = new EpochChain({ genesis, crypto: native, seen: new SeenSignatures(SEEN_SIGNATURES_MAX) });
@@ -230,7 +232,8 @@ async function verifyAndSave(
   } else if (renew !== undefined) await updateFile(file, `${proof}\n`);
 
   // Evidence never becomes outdated.
-  const assumedEpoch = knowsEpochs || facts.kind === 'witness' ? undefined : latestEpochOf(facts);
+  const assumedEpoch =
+    knowsEpochs || facts.kind === 'witness' ? undefined : Math.max(latestEpochOf(facts), epochs.last.epoch);
   const { text, ...fields } = facts;
   return {
     fields: { ...fields, assumedEpoch },

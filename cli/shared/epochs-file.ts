@@ -73,9 +73,14 @@ export function listEpochsFiles(folder: NamedFolder, given: string | undefined):
 /**
  * [EPO-11] Returns the epochs that the given file and the folder prove together. Throws if two files disagree.
  * A node's damaged file is reported and skipped if another file is sound, because that node fetches the proofs anew.
+ * @param epochs the epochs that are known already, which this call extends
  */
-export function loadKnownEpochs(genesis: Genesis, folder: NamedFolder, given: string | undefined): LoadedEpochs {
-  const epochs = new EpochChain({ genesis, crypto: native });
+export function loadKnownEpochs(
+  genesis: Genesis,
+  folder: NamedFolder,
+  given: string | undefined,
+  epochs = new EpochChain({ genesis, crypto: native }),
+): LoadedEpochs {
   const damaged: { readonly file: string; readonly problem: EpochsFileProblem }[] = [];
   let epochsFile: string | undefined;
 

@@ -46,11 +46,6 @@ export interface CertifiedState {
   /** The epoch whose members have signed. */
   readonly epoch: number;
   readonly trust: Trust;
-  /**
-   * [REC-50] The accepted recoveries whose proofs an offline verifier lacks, in hex. Each may have dropped this state.
-   * Absent if there is none.
-   */
-  readonly missingRecoveries?: readonly string[];
   /** One node's claim. Check `proof` against `hash` before you believe `value`. */
   readonly unverified: { readonly value: Bytes | null; readonly proof: Bytes | null };
 }
@@ -100,6 +95,7 @@ export function chainOf(document: Bytes, known: KnownHistory): EpochChain {
  * @throws {@link ClientError} `genesis-invalid` or `genesis-older` for the genesis document.
  * @throws {@link ClientError} `epoch-fork`, `recovery-unknown` or `rules-unknown` if the epoch proofs cannot be
  *   followed.
+ * @throws {@link ClientError} `recovery-missing` if neither `epochs` nor the text proves one of `recoveries`.
  */
 export function verifyState(text: string, genesis: Bytes, known: KnownHistory = {}): CertifiedState {
   return verifySavedAnswer(savedAnswerSchema, text, genesis, known).state;
@@ -119,17 +115,18 @@ export function verifySavedAnswer<File extends CertifiedAnswer>(
 
   throwIfEpochsRefused(addEpochProofsInOrder(chain, file.epochs.map(hexToBytes)));
   const state = verifyCertifiedState(file, chain, chain.documents[file.statements[0]?.epoch ?? 0]);
-  return { file, state: { ...state, ...missingRecoveriesField(chain) } };
+  throwIfRecoveryMissing(chain);
+  return { file, state };
 }
 
-/** [REC-50] Returns the field of a result that names the recoveries which may have dropped the proved fact. */
-export const missingRecoveriesField = ({ missingRecoveries }: EpochChain): Pick<CertifiedState, 'missingRecoveries'> =>
-  missingRecoveries.length === 0 ? {} : { missingRecoveries: missingRecoveries.map(toHex) };
+/** [REC-50] Throws if the verifier lacks the proof of an accepted recovery, which may have dropped any fact. */
+export function throwIfRecoveryMissing({ missingRecoveries }: EpochChain): void {
+  if (missingRecoveries.length > 0)
+    throw new ClientError('recovery-missing', { recoveries: missingRecoveries.map(toHex) });
+}
 
 /** Returns the facts that say when and by whom a state was proved. */
-export function provedAtOf({ height, time, epoch, trust, missingRecoveries }: CertifiedState) {
-  return { height, time, epoch, trust, ...(missingRecoveries && { missingRecoveries }) };
-}
+export const provedAtOf = ({ height, time, epoch, trust }: CertifiedState) => ({ height, time, epoch, trust });
 
 /** By epoch: the last statements that were checked, and their true signers. All outcomes of a block share them. */
 const lastChecked = new WeakMap<object, { readonly claim: string; readonly keys: Bytes[] }>();

@@ -52,8 +52,6 @@ export type ProvedAt = {
   /** The epoch whose members have signed. */
   readonly epoch: number;
   readonly trust: Trust;
-  /** [REC-50] The accepted recoveries whose proofs an offline verifier lacks. Each may have dropped the event. */
-  readonly missingRecoveries?: readonly string[];
 };
 
 export interface RangeProof {

@@ -70,6 +70,11 @@ const EXPLANATIONS: readonly (readonly [reasons: RegExp, problem: string, remedy
     'a quorum of this network had lost its memory, and its operators have recovered it',
     'Ask the operators for the hash of the recovery, and give it to `synod verify` with --recovery.',
   ],
+  [
+    /^recovery-missing$/,
+    'a recovery that you have accepted may have dropped this, and its hash alone cannot tell',
+    `Ask the operators for the signed file of each recovery, and run \`synod recover accept FILE\` with the same --network. Or ${GIVE_EPOCHS}, from a recovered node.`,
+  ],
   [/^inclusion-unproven$/, OUTDATED, `${RENEW} A chain file must be exported again.`],
   [/^proof-outdated$/, OUTDATED, RENEW],
   [/^checkpoint-epoch$/, "its signers' keys are no longer in force", 'Fetch a later checkpoint.'],

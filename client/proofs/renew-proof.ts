@@ -112,7 +112,10 @@ async function renewAnswer(text: string, old: CertifiedAnswer, { client: _, urls
   );
 
   const epochsThen = file.epochs.slice(0, statements[0]?.epoch).map(hexToBytes);
-  const before = await verifiedClaimsOf({ ...old, epochs: [] }, genesis, { epochs: epochsThen, recoveries });
+  // The old file is only compared, so it counts as it did before the later recoveries.
+  const then = chainOf(genesis, { epochs: epochsThen, recoveries });
+  const knownThen = { epochs: epochsThen, recoveries: then.recoveriesUpTo(then.last.epoch) };
+  const before = await verifiedClaimsOf({ ...old, epochs: [] }, genesis, knownThen);
   const claims = await verifiedClaimsOf(JSON.parse(renewed), genesis, { recoveries });
   if (before.every((claim) => claims.includes(claim))) return renewed;
   throw new ClientError('proof-changed', { height: file.height });
@@ -133,8 +136,7 @@ function formatRenewedFile(
 }
 
 /** The fields that say when, how and by whom a fact was proved. */
-const CIRCUMSTANCES =
-  'text epoch trust recoveries missingRecoveries height time hash blockNumber blockHash timestamp'.split(' ');
+const CIRCUMSTANCES = 'text epoch trust recoveries height time hash blockNumber blockHash timestamp'.split(' ');
 
 /** Returns the facts of a proof in a form that stays equal when the proof is renewed. */
 async function verifiedClaimsOf(file: CertifiedAnswer, genesis: Bytes, known: KnownHistory): Promise<string[]> {

@@ -31,7 +31,7 @@ import { epochsFileLimit, isEpochsFile } from '../epochs-reader.ts';
 import { ClientError, refuseUnknownOptions } from '../errors.ts';
 import { addEpochProofsInOrder, readGenesis } from '../genesis.ts';
 import { hexToBytes } from '../json.ts';
-import { chainOf, type KnownHistory, missingRecoveriesField, throwIfEpochsRefused } from '../ledger/certified-state.ts';
+import { chainOf, type KnownHistory, throwIfEpochsRefused } from '../ledger/certified-state.ts';
 import { hashOfTransaction } from '../ledger/proven-outcome.ts';
 import { readAllUpTo, type SizeLimit } from '../read-whole.ts';
 import { NotBytes, takeByteList, takeFile, takeGenesis } from '../take-bytes.ts';
@@ -52,14 +52,7 @@ import { invalidProofError, quoteField, rethrowOverflowAsMalformed } from './not
 import { blockSchema } from './served-block.ts';
 
 /** What a proof shows. Look at `kind` first: the other fields depend on it. `text` says the same in sentences. */
-export type ProvenFacts = Awaited<ReturnType<typeof verifyByKind>>['fields'] & {
-  readonly text: string;
-  /**
-   * [REC-50] The accepted recoveries whose proofs the verifier lacks, in hex. Each may have dropped the proved fact.
-   * Absent if there is none.
-   */
-  readonly missingRecoveries?: readonly string[];
-};
+export type ProvenFacts = Fields & { readonly text: string };
 
 type Fields = Awaited<ReturnType<typeof verifyByKind>>['fields'];
 
@@ -81,13 +74,14 @@ const proofSchema = z.discriminatedUnion('kind', [
 type FileVerifier = Verifier & { readonly document: Bytes; readonly recoveries: readonly Bytes[] };
 
 /**
- * On success, the returned facts hold in this chain. The check needs no network. Compare the result with what you
- * expect: a valid proof may be about another transaction or key, or of another `kind`.
+ * On success, the returned facts are true of this chain, and no recovery in `recoveries` has dropped them.
+ * Takes a proof of any kind, and works offline. Compare the result with what you expect: a valid proof may be about
+ * another transaction or key, or of another `kind`.
  *
  * @param file the proof as text, as bytes, or as a stream of bytes. Only a chain file is never held in memory whole.
  * @param genesis the genesis document, from a source that you trust
  * @param known later epochs, and the recoveries that you accept. Without epochs, the proof's signers may be retired.
- *   If neither these epochs nor the file prove an accepted recovery, the result has `missingRecoveries`.
+ *   If neither these epochs nor the file prove an accepted recovery, the reason of the refusal is `recovery-missing`.
  * @param known.transaction the transaction that you expect, as bytes or as their SHA-256 in hex. A proof of anything
  *   else is refused, and the result leaves out other receipts and outcomes. The transaction may still be `refused`.
  * @throws {@link ClientError} `proof-invalid`, with a stable code in `details.reason`, the fault in words in
@@ -129,16 +123,9 @@ export async function verifyProof(
   if (!concernsTransaction(fields, verifier.expected)) throw invalidProofError('transaction-other');
 
   // [REC-50] No recovery takes a signature back, so evidence holds in every history.
-  const missing = fields.kind === 'witness' ? {} : missingRecoveriesField(verifier.epochs);
-  return { ...fields, ...missing, text: [text, ...describeMissingRecoveries(missing)].join('\n') };
-}
-
-function describeMissingRecoveries({ missingRecoveries = [] }: Pick<ProvenFacts, 'missingRecoveries'>): string[] {
-  if (missingRecoveries.length === 0) return [];
-  return [
-    ...missingRecoveries.map((hash) => `cannot tell whether the recovery ${hash} has dropped this`),
-    '  old members can still make such a proof; to rule that out, give the epochs of a recovered node (--epochs)',
-  ];
+  if (fields.kind !== 'witness' && verifier.epochs.missingRecoveries.length > 0)
+    throw invalidProofError('recovery-missing');
+  return { ...fields, text };
 }
 
 /** True if no transaction is expected, or if these facts are about it. */
@@ -212,16 +199,14 @@ function describeFileWithoutKind(json: Record<string, unknown>): string {
 
 /** Verifies every part. Beside receipts, an outcome must belong to one of them, since a reader would assume that. */
 async function verifySubmission({ receipts, outcomes }: z.output<typeof submissionSchema>, verifier: FileVerifier) {
-  const verifyParts = async () => {
-    const results: Awaited<ReturnType<typeof verifyReceiptOrAnswer>>[] = [];
-    for (const part of [...receipts, ...outcomes]) results.push(await verifyReceiptOrAnswer(part, verifier));
-    return results;
-  };
+  const files = [...receipts, ...outcomes];
+  // [REC-50] A later part may bring the proof of a recovery, which applies to the earlier parts too.
+  // The second pass reports each refusal.
+  for (const part of files)
+    if (verifier.epochs.missingRecoveries.length > 0) await verifyReceiptOrAnswer(part, verifier).catch(() => null);
 
-  // [REC-50] A later part may prove a recovery that has dropped an earlier part.
-  const { lastRecovered } = verifier.epochs;
-  let proven = await verifyParts();
-  if (verifier.epochs.lastRecovered > lastRecovered) proven = await verifyParts();
+  const proven: Awaited<ReturnType<typeof verifyReceiptOrAnswer>>[] = [];
+  for (const part of files) proven.push(await verifyReceiptOrAnswer(part, verifier));
   if (proven.length === 0) throw invalidProofError('proof-malformed', 'it holds no proof');
 
   const ordered = new Set(proven.map(({ fields }) => fields.kind === 'receipt' && fields.transactionSha256));

@@ -364,6 +364,7 @@ export async function collectEvidenceFile(
   directory: string,
   genesis: Genesis,
   epochs: EpochChain = new EpochChain({ genesis, crypto: native }),
+  onDamagedFile: (problem: string) => void = () => {},
 ): Promise<Bytes | null> {
   const files = await readEvidenceFiles(directory).catch((error: NodeJS.ErrnoException) => {
     if (error.code === 'ENOENT') return []; // the replica has never started
@@ -372,7 +373,9 @@ export async function collectEvidenceFile(
 
   const records = files.flatMap(({ bytes }) => {
     const decoded = decodeEvidenceFile(bytes, genesis.chainId);
-    return 'refused' in decoded ? [] : decoded;
+    if (!('refused' in decoded)) return decoded;
+    onDamagedFile(`${decoded.problem} [${decoded.refused}]`);
+    return [];
   });
   return records.length === 0 ? null : encodeProvenEvidenceFile(genesis, records, { epochs, crypto: native });
 }

@@ -329,7 +329,7 @@ export class EpochChain {
    * Returns null, or else `recovery-missing`, or `epoch-fork` if this chain has meanwhile learned other epochs.
    * @internal
    */
-  adopt(trial: EpochChain): VerifyRefusal['refused'] | 'recovery-missing' | null {
+  adopt(trial: EpochChain): VerifyRefusal['refused'] | null {
     const isRecovered = trial.missingRecoveries.length === 0;
     for (const proof of isRecovered ? trial.#proofs : []) {
       const added = this.hasProof(proof) ? this.last : this.add(proof);

@@ -97,6 +97,7 @@ export type VerifyCode =
   | 'epoch-control'
   | 'epoch-fork'
   | 'recovery-unknown'
+  | 'recovery-missing'
   | 'rules-unknown'
   | 'inclusion-unproven'
   | 'history-fork';

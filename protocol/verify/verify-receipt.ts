@@ -455,11 +455,6 @@ export interface ProvenTransaction {
   readonly trust: Trust;
   /** [REC-23] The hashes of the recoveries that the proof rests on. */
   readonly recoveries: readonly Hash[];
-  /**
-   * [REC-50] The accepted recoveries whose proofs the verifier lacks. Each may have dropped this transaction.
-   * Absent if there is none.
-   */
-  readonly missingRecoveries?: readonly Hash[];
 }
 
 /**
@@ -470,7 +465,7 @@ export interface ProvenTransaction {
  * - the file: `receipt-malformed`, `chain-mismatch`, `receipt-trust`
  * - the transaction: `receipt-range`, `epoch-control`
  * - the block: the codes of `verifyDecided`
- * - the epoch proofs: the codes of `EpochChain.add`
+ * - the epoch proofs: the codes of `EpochChain.add`, and `recovery-missing`
  */
 export function verifyTransactionReceipt(text: string, context: ReceiptContext): ProvenTransaction | VerifyRefusal {
   const receipt = parseReceipt(text);
@@ -518,7 +513,9 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
   const flaw = verifyControlPlacement([transaction], header, receipt.links);
   if (flaw !== null) return flaw;
 
-  const missingRecoveries = context.epochs?.missingRecoveries ?? [];
+  // [REC-50] The recovery may have dropped this block.
+  if (context.epochs?.missingRecoveries.length) return verificationRefusal('recovery-missing', 'receipt', '');
+
   return {
     height: header.height,
     time: header.time,
@@ -527,7 +524,6 @@ export function verifyTransactionReceipt(text: string, context: ReceiptContext):
     blockHash: decided.hash,
     trust: requiredTrust(context, decided.restsOn),
     recoveries,
-    ...(missingRecoveries.length === 0 ? {} : { missingRecoveries }),
   };
 }
 

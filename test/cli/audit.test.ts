@@ -4,7 +4,7 @@
 
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:net';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import t from 'tap';
 import { createNetwork, planLocalReplicas } from '../../cli/shared/network-files.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
@@ -285,6 +285,21 @@ t.test('EVD-5: chains that agree, evidence alone, and invalid files', async (t) 
   t.match(await forger.audit(a, b), { code: 0, json: { verdict: 'clean', fork: null, culprits: [] } });
   const clean = await forger.words(a, b);
   t.match(clean, { code: 0, stdout: /where they overlap they are one chain\nnothing is proved against anybody\n$/ });
+
+  // Files without a common block are one history only if one continues the other.
+  const part = (name: string, blocks: readonly Extension[]) => {
+    const last = forger.certificate(blocks.at(-1)!.block, 0, [0, 1, 2]);
+    return forger.chain(name, blocks, { [blocks.length]: last }, blocks.length);
+  };
+  t.match(await forger.audit(a, await part('next.chain', forger.grow(chain, 'c'))), { code: 0 });
+  t.match(await forger.audit(a, await part('other.chain', forger.grow([], 'x', 'y', 'z'))), {
+    code: 6,
+    json: { verdict: 'unknown', needs: [{ what: 'blocks', from: 2, to: 3 }] },
+  });
+  t.match(await forger.words(a, await part('far.chain', forger.grow(chain, 'c', 'd'))), {
+    code: 6,
+    stdout: /cannot tell whether the chains fork:\n.*far\.chain.*the blocks 2 to 4\n$/,
+  });
 
   // Two statements in two files: neither is evidence alone.
   const vote = (hash: number): Vote => ({
@@ -628,6 +643,13 @@ t.test('ACC-1, ACC-2: a replica stores and serves evidence of double signing, al
   t.match(await synod(['audit', 'evidence', '--offline', '--network', configs[0]!]), {
     code: 0,
     stdout: /^no evidence against anybody/,
+  });
+  const folder = join(dirname(configs[0]!), 'data', 'evidence');
+  mkdirSync(folder, { recursive: true });
+  writeFileSync(join(folder, `${'0'.repeat(32)}.witness`), 'damaged');
+  t.match(await synod(['audit', 'evidence', '--offline', '--network', configs[0]!]), {
+    code: 4,
+    stderr: /\[evidence-incomplete\]/,
   });
 
   const second = await start();

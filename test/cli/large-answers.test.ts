@@ -71,7 +71,8 @@ async function auditEvidence(test: Test, files: number, file: () => Body) {
 
 t.test('WIRE-54: an evidence file of junk is given up after 16 MiB', async (t) => {
   const junk = new Junk();
-  const { stderr } = await auditEvidence(t, 1, () => junk.body());
+  const { code, stderr } = await auditEvidence(t, 1, () => junk.body());
+  t.equal(code, 4, 'the file may have been evidence');
   t.ok(junk.sentMib < 48, `${junk.sentMib} MiB`);
   t.match(stderr, /left out a file: it is late or too large/);
 });

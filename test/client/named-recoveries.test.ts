@@ -5,13 +5,21 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
-import { verifyOutcomesProof, verifyProof, verifyReceipt, verifyValueProof } from '../../client/index.ts';
+import {
+  verifyOutcomesProof,
+  verifyProof,
+  verifyReceipt,
+  verifyReceiptFile,
+  verifyState,
+  verifyValueProof,
+} from '../../client/index.ts';
 import { hexToBytes } from '../../client/json.ts';
 import { chainOf } from '../../client/ledger/certified-state.ts';
 import { addNewEpochProofs } from '../../client/net/epochs.ts';
 import { CHAIN_TAG, encodeChainBlockRecord } from '../../client/proofs/chain-records.ts';
 import { encodeEpochsFile } from '../../client/proofs/epochs-file.ts';
 import { type Bytes, concat, toHex } from '../../crypto/bytes.ts';
+import { native } from '../../crypto/native.ts';
 import { projectPath } from '../../daemon/process/project-files.ts';
 import type { Hash } from '../../protocol/base/types.ts';
 import { validUntilOfReplacement } from '../../protocol/epoch/replaced-recovery.ts';
@@ -84,7 +92,7 @@ t.test('[REC-35] [REC-49] a missing recovery hides no unaccepted one', async (t)
   t.strictSame(epochs.unacceptedRecovery?.hash, first.hash);
 });
 
-t.test('[REC-50] with only the hash, every proof keeps its verdict, and names the recovery', async (t) => {
+t.test('[REC-50] with only the hash, every proof that lacks the recovery is refused', async (t) => {
   const { histories, cases }: ProofVectors = JSON.parse(
     readFileSync(projectPath('docs/reference/proof-vectors.json'), 'utf8'),
   );
@@ -98,34 +106,35 @@ t.test('[REC-50] with only the hash, every proof keeps its verdict, and names th
 
   const kinds = new Set<string>();
   for (const file of files) {
-    const without = await verifyProof(file, document);
-    const named = await verifyProof(file, document, { recoveries: [first.hash] });
-    kinds.add(named.kind);
-    t.notOk('missingRecoveries' in without);
-    t.strictSame(named.missingRecoveries, [toHex(first.hash)], named.kind);
-    t.ok(named.text.startsWith(`${without.text}\ncannot tell whether the recovery ${toHex(first.hash)}`));
+    const { kind } = await verifyProof(file, document);
+    const refusal = { code: 'proof-invalid', details: { reason: 'recovery-missing' } };
+    await t.rejects(verifyProof(file, document, { recoveries: [first.hash] }), refusal, kind);
+    kinds.add(kind);
   }
   t.equal([...kinds].sort().join(' '), 'block chain epochs fate list outcomes receipt state submission value');
 
   const withProof = { epochs: [first.proof], recoveries: [first.hash] };
   for (const file of files) {
     const facts = await verifyProof(file, document, withProof).catch(() => null);
-    t.ok(facts === null || ('height' in facts && facts.height <= 2 && !facts.missingRecoveries), 'up to the base');
+    t.ok(facts === null || ('height' in facts && facts.height <= 2), 'up to the base');
   }
 });
 
-t.test('[REC-50] the verifiers of single kinds name the recovery too', async (t) => {
+t.test('[REC-50] the verifiers of single kinds refuse too', async (t) => {
   const known = { recoveries: [first.hash] };
-  const missingRecoveries = [toHex(first.hash)];
+  const recoveries = [toHex(first.hash)];
+  const missing = { code: 'recovery-missing', details: { recoveries } };
   const value = JSON.stringify(await old.value());
-  t.match(verifyValueProof(value, document, 'note/Müller', known), { missingRecoveries });
+  t.throws(() => verifyValueProof(value, document, 'note/Müller', known), missing);
+  t.throws(() => verifyState(value, document, known), missing);
   const outcome = JSON.stringify(await old.answer('synod/outcome', sha256(old.sent.applied)));
-  t.match(verifyOutcomesProof(outcome, document, known), [{ provedAt: { missingRecoveries } }]);
+  t.throws(() => verifyOutcomesProof(outcome, document, known), missing);
 
   const dropped = JSON.stringify(old.receipt(3, 0));
   const epochs = chainOf(document, {});
-  const proven = verifyReceipt(dropped, document, { epochs, recoveries: missingRecoveries });
-  t.strictSame(proven.missingRecoveries?.map(toHex), missingRecoveries);
+  t.throws(() => verifyReceipt(dropped, document, { epochs, recoveries }), missing);
+  const genesis = { ...world.genesis, recoveries: [first.hash] };
+  t.match(verifyReceiptFile(dropped, { genesis, crypto: native }), { refused: 'recovery-missing' });
   t.strictSame(epochs.missingRecoveries, [], "the caller's chain is unchanged");
 });
 
@@ -145,6 +154,10 @@ const mixed = JSON.stringify({
 
 t.test('[REC-50] a recovery in a later part of a file refuses an earlier part', async (t) => {
   await t.rejects(verifyProof(mixed, document, { recoveries: [first.hash] }), /certificate-span/);
+
+  const { receipts, ...rest } = JSON.parse(mixed);
+  const kept = JSON.stringify({ ...rest, receipts: [old.receipt(2, 0), receipts[1]] });
+  t.match(await verifyProof(kept, document, { recoveries: [first.hash] }), { parts: { length: 2 } }, 'or proves it');
 });
 
 t.test('[REC-50] the example in Python gives the same answers', { skip: withoutPython }, async (t) => {
@@ -158,12 +171,10 @@ t.test('[REC-50] the example in Python gives the same answers', { skip: withoutP
   const verify = (...args: string[]) =>
     python([VERIFY_PY, 'genesis', ...args, '--recovery', toHex(first.hash)], { cwd });
 
-  const { status, stdout, stderr } = verify('dropped');
-  t.match({ status, stderr }, { status: 0, stderr: /^cannot tell whether the recovery/ });
-  t.strictSame(JSON.parse(stdout).missingRecoveries, [toHex(first.hash)]);
+  t.match(verify('dropped'), { status: 3, stdout: /^$/, stderr: /may have dropped this.*--epochs/ });
   t.match(verify('mixed'), { status: 3, stderr: /not in the history that ended its epoch/ });
 
   const replaced = ['--epochs', 'epochs', '--recovery', toHex(replacement.hash)];
   t.match(verify('dropped', ...replaced), { status: 3 });
-  t.notOk('missingRecoveries' in JSON.parse(verify('base', ...replaced).stdout));
+  t.match(verify('base', ...replaced), { status: 0 });
 });

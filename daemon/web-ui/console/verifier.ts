@@ -12,7 +12,7 @@ import { verifyProofOrAnswer } from '../../../client/proofs/saved-answer.ts';
 import { toHex } from '../../../crypto/bytes.ts';
 import { decodeSavedText, encodingOf, escapeControls, escapeForDisplay } from '../../../crypto/exact-text.ts';
 import { native as crypto } from '../../../crypto/native.ts';
-import { type GenesisProblem, parseGenesis } from '../../../protocol/chain/genesis.ts';
+import { type Genesis, type GenesisProblem, parseGenesis } from '../../../protocol/chain/genesis.ts';
 import { JSON_CHARS_MAX, RECEIPT_CHARS_MAX } from '../../../protocol/verify/proof-size.ts';
 import { EpochChain } from '../../../protocol/verify/verify.ts';
 import { capitalize, toSentence } from '../format.ts';
@@ -26,6 +26,17 @@ export interface VerifierResult {
 }
 
 const BINARY_TAG = 'synod-v1:';
+
+const RECOVERED = [
+  'This network has had a disaster recovery, which may have dropped what the file shows.',
+  'Ask the operators for its signed file, run "synod recover accept FILE", and use "synod verify".',
+];
+/** By code: why the chain goes on in epochs that this page cannot follow, so that a valid proof may no longer count. */
+const DOUBTS = new Map([
+  ['recovery-unknown', RECOVERED],
+  ['recovery-missing', RECOVERED],
+  ['rules-unknown', ['The chain has switched to rules that this page does not know.', 'Use a later "synod verify".']],
+]);
 
 const readBytes = async (from: Blob | Response) => new Uint8Array(await from.arrayBuffer());
 const tryFetchBytes = (path: string) =>
@@ -58,15 +69,19 @@ export async function checkProofFile(
   if (proof === undefined) return undefined;
 
   // The server can withhold epoch proofs, but it cannot invent them.
-  const proofs = await tryFetchBytes('v1/epochs');
-  const known = proofs && decodeEpochsFile(proofs, genesis);
+  const known = await fetchEpochs(genesis);
   const epochs = known instanceof EpochChain ? known : new EpochChain({ genesis, crypto });
   const basis = ownGenesis
     ? `Checked against your genesis document of "${genesis.name}".`
     : `Checked against the server's genesis document. Add your own, or compare the chain id: ${toHex(genesis.chainId)}.`;
 
   try {
-    const { text } = await verifyProofOrAnswer(decodeProof(await readBytes(proof)), bytes, { epochs: epochs.proofs });
+    const content = decodeProof(await readBytes(proof));
+    const { kind, text } = await verifyProofOrAnswer(content, bytes, { epochs: epochs.proofs });
+    // [REC-50] Evidence holds in every history.
+    const doubt = typeof known === 'string' && kind !== 'witness' ? DOUBTS.get(known) : undefined;
+    if (doubt !== undefined) return notCheckedResult(...doubt);
+
     const [title = '', ...lines] = capitalize(text).split('\n');
     if (known !== epochs)
       lines.push('The server sent no epoch proofs of this chain, so the keys that signed may be retired.');
@@ -81,6 +96,14 @@ export async function checkProofFile(
       lines: [toSentence(String(problem)), quoteCommands(String(remedy)), basis],
     };
   }
+}
+
+/** Returns the server's epochs, or else the code of the server's or the verifier's refusal, if there is one. */
+async function fetchEpochs(genesis: Genesis): Promise<EpochChain | string | undefined> {
+  const answer = await fetchOrThrow('v1/epochs').then(readBytes, (failure: { code?: string }) => failure.code);
+  if (!(answer instanceof Uint8Array)) return answer;
+  const epochs = decodeEpochsFile(answer, genesis);
+  return epochs instanceof EpochChain ? epochs : epochs.refused;
 }
 
 /** Returns a proof in text as an editor or a shell may have saved it, and a binary proof unchanged. */

@@ -4,7 +4,14 @@
 import { copyFileSync, mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import t from 'tap';
 import { readControlFile } from '../../../cli/shared/control-file.ts';
-import { connect, fetchValueProof, LedgerClient, UserKey, verifyValueProof } from '../../../client/index.ts';
+import {
+  connect,
+  fetchValueProof,
+  LedgerClient,
+  renewProof,
+  UserKey,
+  verifyValueProof,
+} from '../../../client/index.ts';
 import { ascii, toHex } from '../../../crypto/bytes.ts';
 import { SecretKey } from '../../../keys/keypair.ts';
 import { eventually } from '../../support/eventually.ts';
@@ -45,6 +52,7 @@ t.test('[REC-49] [REC-50] a client with the hash takes nothing from old members'
   for (const name of three) net.start(name);
   await net.inEpoch(0, three);
   await writeNote(ledgerAt('node-0'), 'before');
+  const before = await ledgerAt('node-0').value('note');
   await Promise.all(three.map(net.stop));
 
   // The recovery keeps the key of node-1, which never learns of it.
@@ -104,7 +112,7 @@ t.test('[REC-49] [REC-50] a client with the hash takes nothing from old members'
   await net.observer('reader', { genesis: '../../user/genesis.json', peers, app: net.path('notes.mjs') });
   await net.nodes.get('reader')!.printed('recovery-missing');
   t.match(await net.status('reader'), { epoch: 0, height: 0 });
-  t.match(await ok('verify', 'lost.receipt', ...home), { stdout: new RegExp(`cannot tell .* ${hash}`) });
+  t.match(await synod('verify', 'lost.receipt', ...home), { code: 3, ...refused });
 
   step(t, 'they all find the recovered chain, beside a member of the longer old one');
   await net.stop('node-2');
@@ -127,7 +135,9 @@ t.test('[REC-49] [REC-50] a client with the hash takes nothing from old members'
 
   t.match(await ledger.value('note'), { value: 'before' });
   const proof = await fetchValueProof({ ...question, urls: [urls[1]!, urls[0]!] });
-  t.notOk(verifyValueProof(proof, genesis, 'note', { recoveries: [digest] }).missingRecoveries);
+  t.match(verifyValueProof(proof, genesis, 'note', { recoveries: [digest] }), { value: 'before' });
+  const renewed = await renewProof(before.proof, { genesis, recoveries: [digest], urls: [urls[0]!] });
+  t.match(verifyValueProof(renewed, genesis, 'note', { recoveries: [digest] }), { value: 'before' }, 'renewed');
   await ok(...submit, ...flagsFor(replicas), '--replica', net.api('node-1'));
   await eventually('the observer follows', async () => ((await net.status('reader'))?.height ?? 0) >= height);
   t.match(await ledgerAt('reader', [digest]).value('note'), { value: 'before' });
