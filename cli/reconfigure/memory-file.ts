@@ -27,6 +27,8 @@ export interface Memory extends Omit<NodeMemory, 'epoch'> {
   readonly chainId: string;
   /** The encoded epoch proofs up to the latest epoch that the member knows. */
   readonly proofs: readonly Bytes[];
+  /** The recoveries that the node has accepted, and that `proofs` lack, in hex. */
+  readonly missingRecoveries?: readonly string[] | undefined;
   readonly found: readonly CertificateWithHeader[];
 }
 
@@ -68,6 +70,9 @@ export async function collectLatestCertificates(
   );
 }
 
+/** One missing recovery is enough to make a draft's loss unknown, so a file need not name all. */
+export const MISSING_RECOVERIES_MAX = 16;
+
 const height = z.int().min(0);
 const range = z.strictObject({ from: height, to: height });
 
@@ -79,6 +84,7 @@ const schema = z.strictObject({
   member: z.string().regex(NAME_PATTERN),
   isFrozen: z.boolean(),
   enteredEpoch: z.int().min(0).optional(),
+  missingRecoveries: z.array(z.hash('sha256')).max(MISSING_RECOVERIES_MAX).readonly().optional(),
   found: z.array(z.strictObject({ certificate: hex, header: hex.nullable() })).max(8),
   links: z.array(hex),
   log: range.extend({ lowest: height.optional(), gaps: z.array(range).readonly().optional() }),

@@ -11,7 +11,8 @@
 //   - the key that the recovery lists has never entered one of those numbers. Votes name an epoch only by its number,
 //     so a key that voted in both histories could sign twice at one position.
 // A freeze has moved such a key's sign-state into an epoch that the key never entered. The command moves it back, last
-// of all. After a crash before that write, the key is still frozen, and the member needs a new one.
+// of all. After a crash before that write, the key is still frozen, and the same command completes the acceptance
+// (unfinished-acceptance.ts). Every other write can simply be repeated.
 
 import { copyFile, rm } from 'node:fs/promises';
 import { decodeEpochsFile } from '../../client/proofs/epochs-file.ts';
@@ -53,22 +54,32 @@ import { type NodeFiles, withNodeLog, withStoppedNode } from '../shared/node-fil
 import type { OptionsOf } from '../shared/options.ts';
 import { commandLine, printNotice, writeLine } from '../shared/output.ts';
 import { PRIVATE, updateFile } from '../shared/output-files.ts';
+import { saveRecoveryProofs } from '../shared/recovery-proofs.ts';
 import { hasRecovery, learnAnyHistory, refuseIfHistoryGoesOn } from '../shared/running-histories.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
 import { looksLikeHash, parseHash, parseOrThrow } from '../shared/values.ts';
+import {
+  forgetUnfinishedAcceptance,
+  isAcceptanceUnfinished,
+  noteUnfinishedAcceptance,
+} from './unfinished-acceptance.ts';
 
 export const defineAccept = () =>
   offlineCommand('accept')
     .summary('make a node or a client trust a signed recovery')
     .description(
-      'Make a node or a client trust a signed recovery, so that it continues with the recovered chain. For a ' +
-        'node, which must not be running, give its directory as --network; a member votes again after its next ' +
-        'start. The command first asks the other nodes, and refuses if they still order without the recovery, or ' +
-        'have blocks that it gives up. A member that has lost its directory first needs a new one, from `synod ' +
-        "restore --new-key`. For a client or verifier, give its genesis file as --network; the recovery's hash is " +
-        'then stored in a file beside it.',
+      'On success, this node, client or verifier trusts the recovery, and takes nothing from the history that the ' +
+        'recovery has ended. For a node, which must not be running, give its directory as --network; a member votes ' +
+        'again after its next start. The command first asks the other nodes, and refuses if they still order ' +
+        'without the recovery, or have blocks that it gives up. A member that has lost its directory first needs a ' +
+        'new one, from `synod restore --new-key`. For a client or verifier, give its genesis file as --network; the ' +
+        "recovery's hash and proofs are then stored beside that file. If the command is interrupted, run it again.",
     )
-    .argument('<file>', "the signed recovery file; for a client or verifier, the recovery's hash in hex is enough")
+    .argument(
+      '<file>',
+      'the signed recovery file, or its hash in hex; with only the hash, a verifier refuses earlier proofs, and a ' +
+        'node neither votes nor serves until another node has shown it the recovery',
+    )
     .option('--force', 'accept at a node even if acknowledged blocks are given up, or a working network is stopped');
 
 type Options = OptionsOf<typeof defineAccept>;
@@ -122,7 +133,8 @@ async function acceptAtNode(file: string, control: ControlFile, files: NodeFiles
   const isFork = forkAt >= 0;
   const isKnown = hasRecovery(known, control.digest);
   const epochs = isKnown ? known : withLaterEpochs(recovered, isFork ? [] : known.proofs);
-  const acceptance = { file, files, known, epochs, ended: control.body.epoch, isFork };
+  const movesFreezeBack = isFork || (await isAcceptanceUnfinished(config, control.digest));
+  const acceptance = { file, files, known, epochs, ended: control.body.epoch, isFork, movesFreezeBack };
 
   if (isFork) await assertFrozenInOwnEpoch(acceptance);
   const log = await readLogPosition(files);
@@ -136,12 +148,21 @@ async function acceptAtNode(file: string, control: ControlFile, files: NodeFiles
   else if (!isKnown) await rm(recoveryStatePath(config), { force: true });
   const named = listReplacedBy(control, genesis);
   const replaced = await saveRecoveries(options, epochs, [...named, ...listRecoveries(known)], recovered);
-  if (isFork) await copyFile(config.epochsFile, asidePathOf(config.epochsFile));
+  if (isFork) {
+    await copyFile(config.epochsFile, asidePathOf(config.epochsFile));
+    await noteUnfinishedAcceptance(config, control.digest);
+  }
   await writeEpochs(config.epochsFile, epochs, genesis);
-  if (isFork && key !== null) await moveFreezeBack({ path: key.signState, owner: key.owner }, control.body.epoch);
+  if (movesFreezeBack && key !== null)
+    await moveFreezeBack({ path: key.signState, owner: key.owner }, control.body.epoch);
+  await forgetUnfinishedAcceptance(config);
 
   // Print only now, because a closed output ends the command.
   await printAccepted(recovered, control, replaced);
+  for (const hash of epochs.copy(findGenesis(options).genesis.recoveries).missingRecoveries)
+    await writeLine(
+      `first: this node also waits for the recovery ${toHex(hash)}: accept its file, or delete its line in the file \`recoveries\` if it was abandoned`,
+    );
   const start = commandLine`synod start ${options.network ?? []} ${key === null ? '--observe' : []}`;
   await writeLine(`next: ${suggestStartCommand(config.file, start)}`);
 }
@@ -203,14 +224,17 @@ const listRecoveries = (epochs: EpochChain): readonly Hash[] => epochs.recoverie
 
 /**
  * Adds the recoveries of `accepted` to the trusted ones, and removes those `candidates` that `epochs` does not rest on.
- * Returns the removed ones.
+ * Keeps the proofs for verifiers. Returns the removed ones.
  */
 async function saveRecoveries(options: Options, epochs: EpochChain, candidates: readonly Bytes[], accepted = epochs) {
-  const trusted = findGenesis(options).genesis.recoveries ?? [];
+  const { genesis } = findGenesis(options);
+  const { genesisFile } = locateNetworkFiles(options);
+  const trusted = genesis.recoveries ?? [];
   const isReplaced = (hash: Bytes) => !hasRecovery(epochs, hash) && candidates.some((each) => equalBytes(each, hash));
 
-  const kept = trusted.filter((hash) => !isReplaced(hash));
-  await writeRecoveries(locateNetworkFiles(options).genesisFile, [...kept, ...listRecoveries(accepted).toReversed()]);
+  const recoveries = [...trusted.filter((hash) => !isReplaced(hash)), ...listRecoveries(accepted).toReversed()];
+  await saveRecoveryProofs(genesisFile, { ...genesis, recoveries }, epochs);
+  await writeRecoveries(genesisFile, recoveries);
   return trusted.filter(isReplaced);
 }
 
@@ -237,6 +261,8 @@ interface Acceptance {
   readonly ended: number;
   /** True if the recovery leaves out some of the known epochs. */
   readonly isFork: boolean;
+  /** True if the key may be frozen in a left-out epoch: for a fork, or if an earlier run for one was killed. */
+  readonly movesFreezeBack: boolean;
 }
 
 type LogPosition = Pick<Observer, 'document' | 'height' | 'hash'>;
@@ -267,7 +293,8 @@ async function assertFrozenInOwnEpoch({ file, files, known: { last } }: Acceptan
 }
 
 /** Returns the key with which the node votes afterwards, or null if it is not a member. Throws if it could not vote. */
-async function findKeyFor({ file, files, known, epochs, ended, isFork }: Acceptance, log: LogPosition | null) {
+async function findKeyFor(acceptance: Acceptance, log: LogPosition | null) {
+  const { file, files, known, epochs, ended, isFork, movesFreezeBack } = acceptance;
   const { config, keys } = files;
   const self = epochs.last.members.find(({ name }) => name === config.member);
   if (self === undefined) return null;
@@ -298,7 +325,8 @@ async function findKeyFor({ file, files, known, epochs, ended, isFork }: Accepta
         'Otherwise replace this node by an empty one with a new key (`synod change member rotate`), once the others run.',
     });
 
-  if (!isFork && state.frozen && state.epoch >= epochs.last.epoch)
+  const endsFreeze = movesFreezeBack && state.enteredEpoch <= ended;
+  if (!endsFreeze && state.frozen && state.epoch >= epochs.last.epoch)
     throw new GuardError('guard-frozen', { member: config.member, epoch: state.epoch });
   return key;
 }

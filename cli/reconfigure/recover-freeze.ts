@@ -34,15 +34,16 @@ import { printNotice, writeLine } from '../shared/output.ts';
 import { overwriteOption, planOutput } from '../shared/output-files.ts';
 import { describeRecoverySigners, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { hasOtherRecovery, refuseIfHistoryGoesOn } from '../shared/running-histories.ts';
-import { collectLatestCertificates, MEMORY_FILE, writeMemoryFile } from './memory-file.ts';
+import { collectLatestCertificates, MEMORY_FILE, MISSING_RECOVERIES_MAX, writeMemoryFile } from './memory-file.ts';
+import { forgetUnfinishedAcceptance } from './unfinished-acceptance.ts';
 
 export const defineFreeze = () =>
   new Command('freeze')
     .summary("block this member's votes, and save the proofs of its latest blocks")
     .description(
-      "Block this member's key from voting until the member accepts a recovery, and save the proofs of its latest " +
-        'blocks to a file for `recover draft`. Shut the node down before you run this command. Freezing cannot be ' +
-        'undone, so try --plan first.',
+      'On success, this member never votes in its epoch again, and the file for `recover draft` proves its latest ' +
+        'blocks. The member votes again after it has accepted a recovery. Shut the node down before you run this ' +
+        'command. Freezing cannot be undone, so try --plan first.',
     )
     .addArgument(nodeArgument())
     .option(
@@ -77,6 +78,11 @@ async function freezeStoppedMember(node: string | undefined, files: NodeFiles, o
   await refuseIfNetworkGoesOn(files, force === true);
 
   const hadLog = hasNodeEverRun(config);
+  // [FND-4] Opening the log creates one. An unbound sign-state beside a log counts as an old copy, also after a kill or
+  // a refusal of this command. So a founder that has never started binds its key first, as its start would.
+  const founderKey = hadLog ? null : await findVotingKey(files, genesis.initial);
+  if (founderKey !== null) await bindSignState(founderKey, false);
+
   await withNodeLog(files, null, async (own) => {
     const { log } = own;
     const document = epochOfLog(native.sha256, genesis, own.recovered);
@@ -106,9 +112,9 @@ async function freezeStoppedMember(node: string | undefined, files: NodeFiles, o
       );
     if (output === undefined) return writeLine(`nothing is frozen; a recovery of epoch ${last.epoch} needs ${signers}`);
 
-    // Bind the sign-state now, which refuses an old copy. A founder that never started could not bind it later, because
-    // this command has created a log (FND-4).
+    // This refuses an old copy of the sign-state (FND-4).
     if (key !== null) await bindSignState(key, hadLog);
+    await forgetUnfinishedAcceptance(config);
     const lock = key === null ? 'forgotten' : await freezeEpoch(key, last.epoch);
     const isFrozen = lock !== 'forgotten';
 
@@ -123,6 +129,8 @@ async function freezeStoppedMember(node: string | undefined, files: NodeFiles, o
     const state = states.find((each) => verifyRecoveryState(each, epochs, last.epoch, native) !== null) ?? null;
     const entered = key?.entered ?? last.epoch;
 
+    const missing = epochs.missingRecoveries.slice(0, MISSING_RECOVERIES_MAX).map(toHex);
+
     const { member } = config;
     const chainId = toHex(genesis.chainId);
     await writeMemoryFile(output, {
@@ -131,6 +139,7 @@ async function freezeStoppedMember(node: string | undefined, files: NodeFiles, o
       proofs: epochs.proofs,
       isFrozen,
       enteredEpoch: entered < last.epoch ? entered : undefined,
+      missingRecoveries: missing.length > 0 ? missing : undefined,
       found,
       log: blocks,
       hasApp: hasApp(withLastStartedApp(config)),
@@ -167,7 +176,7 @@ function describeSignersOrThrow(epoch: EpochDocument): string {
 }
 
 /** Returns null if this replica has no vote in the epoch, or has forgotten its votes. */
-async function findVotingKey({ config, keys }: NodeFiles, { members }: EpochDocument) {
+async function findVotingKey({ config, keys }: NodeFiles, { members }: Pick<EpochDocument, 'members'>) {
   const self = members.find(({ name }) => name === config.member);
   const key = keys.find(({ owner }) => self !== undefined && equalBytes(owner.publicKey, self.publicKey));
   const opened = key && (await openSignState(key.signState, key.owner));

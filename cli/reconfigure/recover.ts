@@ -41,6 +41,7 @@ import { native } from '../../crypto/native.ts';
 import { stateConfirmersNeeded } from '../../hosting/execution/peers.ts';
 import type { Certificate } from '../../protocol/base/certificate.ts';
 import { isByzantine, mainMembers, quorumsOf } from '../../protocol/base/modes.ts';
+import { asEpoch, asHash } from '../../protocol/base/types.ts';
 import { decodeHeader } from '../../protocol/chain/block.ts';
 import type { Gap } from '../../protocol/chain/gaps.ts';
 import type { Genesis } from '../../protocol/chain/genesis.ts';
@@ -71,7 +72,7 @@ import { findObjection, objectionError } from '../shared/running-histories.ts';
 import { changeRefusedError } from './control.ts';
 import { describePlan, planEpochChange } from './epoch-plan.ts';
 import { parseMemberAddress, parseName } from './member.ts';
-import { parseMemory } from './memory-file.ts';
+import { type Memory, parseMemory } from './memory-file.ts';
 import { acceptRecovery, defineAccept } from './recover-accept.ts';
 import { defineFreeze, freezeMember } from './recover-freeze.ts';
 
@@ -122,10 +123,11 @@ const defineDraft = () =>
   offlineCommand('draft')
     .summary('draft the recovery from the files of the frozen members')
     .description(
-      'Draft the recovery: choose the latest block that the given files prove and that the members can reach, from ' +
-        'which the chain will continue, and give members new keys. The command names every decided block that no ' +
-        'log holds, and asks the members whether they still order or have later blocks. If a block may be lost, ' +
-        'the exit code is 3, and no file is written unless you give --force.',
+      'On success, the drafted recovery loses no decided block, if the frozen members have told the truth, and a ' +
+        'quorum can vote afterwards. The chain will continue from the latest block that the given files prove and ' +
+        'that the members can reach. The command names every decided block that no log holds, and asks the members ' +
+        'whether they still order or have later blocks. If a block may be lost, or the files are older than an ' +
+        'accepted recovery, the exit code is 3, and no file is written unless you give --force.',
     )
     .argument(
       '<files...>',
@@ -156,7 +158,7 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
   const { genesis } = findGenesis(options);
   const location = locateNetworkFiles(options);
   const { epochs } = loadKnownEpochs(genesis, location, undefined);
-  const evidence: RecoveryEvidence[] = [];
+  const evidence: FileEvidence[] = [];
   for (const file of files) evidence.push(await readFileCertificates(file, genesis, epochs));
 
   const plan = planRecovery(epochs, evidence, native);
@@ -174,7 +176,8 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
   // [REC-46] This host may also have accepted a recovery that none of the files shows.
   const leftOut = epochs.recoveriesUpTo(epochs.last.epoch).slice(epochs.recoveriesUpTo(epoch.epoch).length);
   const replaced = [...leftOut, ...epochs.missingRecoveries];
-  await writeLine([...describeRecovery(plan, evidence), ...describeCatchUp(plan)]);
+  const later = listLaterRecoveries(epochs, evidence);
+  await writeLine([...describeRecovery(plan, evidence, later), ...describeCatchUp(plan)]);
 
   const at = { header: base.header, certificate: encodeCertificate(base.certificate) };
   const changes = recoveryChanges(native.sha256, epoch, at, [
@@ -227,10 +230,17 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
   });
   if (objection !== null) await writeLine(`beware: ${objection.sentence}`);
 
-  const isSafe = objection === null && !losesBlocks(plan) && frozen.length >= frozenMin;
+  const isSafe = objection === null && !losesBlocks(plan) && frozen.length >= frozenMin && later.length === 0;
   if (!isSafe) process.exitCode = EXIT.notProved;
   if (output === undefined) return;
   if (objection !== null && force !== true) throw objectionError(objection, 'Nothing was written.');
+  if (later.length > 0 && force !== true)
+    throw new CommandError({
+      code: 'recovery-loses',
+      sentence: 'the loss is unknown, because these files are older than an accepted recovery',
+      remedy:
+        'Freeze the nodes of the recovered network, and give their new files. If that recovery has never ordered a block, add --force.',
+    });
   if (!isSafe && force !== true)
     throw new CommandError({
       code: 'recovery-loses',
@@ -247,6 +257,17 @@ async function draftRecovery(files: readonly string[], options: OptionsOf<typeof
     commandLine`next, each new key: synod change member promote ${path} --key REPLICA.key --at 0`,
     commandLine`last, at each node: synod recover accept ${path} --network NODE, and start the node`,
   ]);
+}
+
+/** The content of one file, and for a node's file also the recoveries that the node has accepted and lacks. */
+type FileEvidence = RecoveryEvidence & Pick<Memory, 'missingRecoveries'>;
+
+/** [REC-45] Returns the recoveries that this host or a node has accepted, and that no node's file shows, in hex. */
+function listLaterRecoveries(epochs: EpochChain, evidence: readonly FileEvidence[]): string[] {
+  const latest = asEpoch(Math.max(0, ...evidence.map(({ memory }) => memory?.epoch ?? 0)));
+  const unseen = epochs.recoveriesUpTo(epochs.last.epoch).slice(epochs.recoveriesUpTo(latest).length);
+  const ofNodes = evidence.flatMap(({ missingRecoveries = [] }) => missingRecoveries.map(fromCheckedHex).map(asHash));
+  return [...unseen, ...epochs.accepting(ofNodes).missingRecoveries].map(toHex);
 }
 
 function parseNameValuePairs(flag: string, texts: readonly string[] = []): [string, string][] {
@@ -319,7 +340,11 @@ const losesBlocks = ({ lost, lostBlocks, lacksAppState }: RecoveryPlan): boolean
   lost.length + lostBlocks.length > 0 || lacksAppState;
 
 /** [REC-45] Returns the lines about the base, and about every block that the recovered chain lacks. */
-function describeRecovery(plan: RecoveryPlan, evidence: readonly RecoveryEvidence[]): string[] {
+function describeRecovery(
+  plan: RecoveryPlan,
+  evidence: readonly RecoveryEvidence[],
+  later: readonly string[],
+): string[] {
   const { base, refused, frozen, frozenMin, lostBlocks, prunedBlocks } = plan;
   const { epoch, members, protocol } = plan.epoch;
   const forgotten = members.filter(({ name }) => !frozen.includes(name)).map(({ name }) => name);
@@ -338,14 +363,17 @@ function describeRecovery(plan: RecoveryPlan, evidence: readonly RecoveryEvidenc
   const condition = isByzantine(protocol)
     ? 'the frozen members have told the truth'
     : 'each log is whole, and no member has crashed just after it acknowledged a block';
-  const warnings: string[] = [];
+  const warnings = later.map(
+    (recovery) =>
+      `beware: the loss is unknown: these files are older than the accepted recovery ${recovery}, and show no block that was decided since`,
+  );
   if (plan.lacksAppState)
     warnings.push(`beware: no application can reach block ${height}: look for a backup that has its state`);
   if (frozen.length < frozenMin)
     warnings.push(
       `beware: with fewer than ${frozenMin} members frozen, any blocks above ${height} are lost, and the members that know them might go on without you`,
     );
-  else if (!losesBlocks(plan)) warnings.push(`no decided block is lost, if ${condition}`);
+  else if (!losesBlocks(plan) && later.length === 0) warnings.push(`no decided block is lost, if ${condition}`);
 
   return [
     ...lostBlocks.map(describeLoss),
@@ -365,7 +393,7 @@ function describeRecovery(plan: RecoveryPlan, evidence: readonly RecoveryEvidenc
  * Returns the certificates in a chain file, a receipt or a member's memory file. Adds the epochs that the file proves
  * to `epochs`.
  */
-async function readFileCertificates(file: string, genesis: Genesis, epochs: EpochChain): Promise<RecoveryEvidence> {
+async function readFileCertificates(file: string, genesis: Genesis, epochs: EpochChain): Promise<FileEvidence> {
   // A pipe can be read only once.
   if (statSync(file).isFile() && isChainFile(readMagicBytes(file))) {
     let last: Certificate | null = null;
@@ -387,5 +415,6 @@ async function readFileCertificates(file: string, genesis: Genesis, epochs: Epoc
   const memory = parseMemory(text, file);
   if (memory.chainId !== toHex(genesis.chainId)) throw fileNotProvedError(file, 'chain-mismatch');
   addEpochProofsOrThrow(file, memory.proofs, epochs);
-  return { file, found: memory.found, memory: { ...memory, epoch: memory.proofs.length } };
+  const { found, missingRecoveries } = memory;
+  return { file, found, missingRecoveries, memory: { ...memory, epoch: memory.proofs.length } };
 }

@@ -3,10 +3,11 @@
 import { appendFileSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { MEMORY_FILE, writeMemoryFile } from '../../cli/reconfigure/memory-file.ts';
+import { MEMORY_FILE, type Memory, writeMemoryFile } from '../../cli/reconfigure/memory-file.ts';
 import { loadEpochs } from '../../cli/shared/epochs-file.ts';
 import { writeKeyFile } from '../../cli/shared/key-files.ts';
 import { planOutput } from '../../cli/shared/output-files.ts';
+import { loadRecoveryProofs } from '../../cli/shared/recovery-proofs.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { describeChange } from '../../daemon/inspect/change.ts';
 import { writeEpochs } from '../../daemon/node/epoch-files.ts';
@@ -88,6 +89,46 @@ t.test('[REC-49] only the signed part of a recovery makes a client drop another 
   t.strictSame(readAccepted(), [toHex(replacement.digest)]);
   await accept(first, { replaces: [toHex(replacement.digest)] });
   t.ok(readAccepted().includes(toHex(replacement.digest)), 'the older file, with a line that nobody has signed');
+});
+
+t.test('[REC-50] the kept proofs count only while they hold exactly the accepted recoveries', async (t) => {
+  const { folder, accept } = await createHost(t, 'client');
+  const first = recoveryAt(2);
+  const replacement = recoveryAt(1, first.digest);
+  const keptBase = (...accepted: Control[]) =>
+    loadRecoveryProofs(join(folder, 'genesis.json'), { ...world.genesis, recoveries: accepted.map(({ digest }) => digest) })
+      ?.last.start.height;
+
+  await accept(first);
+  t.equal(keptBase(first), 2);
+  t.equal(keptBase(), undefined, 'abandoned');
+  t.equal(keptBase(first, replacement), undefined, 'replaced by a hash');
+  await accept(replacement);
+  await accept(first);
+  t.equal(keptBase(first, replacement), 1, 'the older file does not bring its base back');
+});
+
+t.test('[REC-45] a draft from files that predate an accepted recovery calls the loss unknown', async (t) => {
+  const { folder } = await createHost(t, 'client');
+  const accepted = toHex(recoveryAt(2).digest);
+  const { block, certificate } = world.blocks[1]!;
+  const shown = { chainId: toHex(world.genesis.chainId), proofs: [], found: [{ certificate, header: block.headerBytes }] };
+  const draftFrom = async (more: Partial<Memory> = {}) => {
+    for (const name of by) {
+      const { epoch: _, ...memory } = memoryOfLog(name, 2);
+      const output = planOutput('--out', join(folder, name), { kind: MEMORY_FILE, overwrite: true });
+      await writeMemoryFile(output, { ...memory, ...shown, ...more });
+    }
+    return synod(['recover', 'draft', ...by, '--network', 'genesis.json', '--plan'], { cwd: folder });
+  };
+
+  t.match(await draftFrom(), { code: 0, stdout: 'no decided block is lost' });
+  const atNode = await draftFrom({ missingRecoveries: [accepted] });
+  writeFileSync(join(folder, 'recoveries'), accepted);
+  for (const run of [atNode, await draftFrom()]) {
+    t.match(run, { code: 3, stdout: `the loss is unknown: these files are older than the accepted recovery ${accepted}` });
+    t.notMatch(run.stdout, 'no decided block is lost');
+  }
 });
 
 t.test('[REC-53] a node does not return to a recovery that the operators have replaced', async (t) => {

@@ -60,7 +60,9 @@ export const nodeFiles: readonly NodeFile[] = [
   { name: 'tokens-restored', group: 'restored' },
   { name: 'app-snapshot/', group: 'restored' },
   { name: 'recoveries', group: 'recovered', isOutside: true },
+  { name: 'recoveries.epochs', group: 'recovered', isOutside: true },
   { name: 'recovery-state', group: 'recovered', sample: '' },
+  { name: 'recovery-unfinished', group: 'recovered', sample: '' },
 ];
 
 export const pathOf = ({ name, isOutside }: NodeFile): string => (isOutside ? name : `data/${name}`);
