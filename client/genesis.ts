@@ -52,8 +52,8 @@ export function addEpochProofsInOrder(epochs: EpochChain, proofs: readonly Bytes
 export const chainIdOf = (genesisBytes: Bytes): Bytes => readGenesis(native, genesisBytes).chainId;
 
 /**
- * On success, the returned transaction is in the log at the returned position, and no recovery in `recoveries` has
- * dropped it. Works offline, and throws for a bad receipt, so that no caller can overlook a refusal.
+ * Verifies a receipt offline, and returns what it proves. It throws for a bad receipt, so that no caller can overlook a
+ * refusal.
  *
  * @param text the receipt as JSON, from `JSON.stringify(receipt)` or from the HTTP API
  * @param options.recoveries hashes, in hex, of the recoveries that the verifier accepts

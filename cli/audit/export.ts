@@ -111,7 +111,8 @@ async function exportLog(options: Options): Promise<void> {
       throw blocksMissingError(`${member} lacks block ${missing}: ${describeMissingBlock(log, missing)}`);
     if (to > log.head) throw blocksMissingError(`${member} has blocks up to ${log.head} only`);
 
-    await writeChain(file, { genesis, epochs: () => epochs, to, blocks: readCertifiedBlocks(reader, from) });
+    const blocks = readCertifiedBlocks(reader, from);
+    await writeChain(file, { genesis, epochs: () => epochs, to, head: log.head, blocks });
   };
   await withFolderLock(config, () =>
     withNodeLog({ config: { ...config, retainBlocks: 'all' }, genesis }, null, exportBlocks),
@@ -157,6 +158,8 @@ interface ExportedChain {
   /** Returns the epochs that are known when the first block arrives. */
   readonly epochs: () => EpochChain;
   readonly to: number;
+  /** The last block of the one log that is exported. It may lie below the end of a known epoch. */
+  readonly head?: number;
   readonly blocks: AsyncIterable<StreamedBlock>;
 }
 
@@ -197,7 +200,7 @@ async function* joinIntoWrites(records: AsyncIterable<Bytes>): AsyncGenerator<By
 
 /** Yields the file up to the first certificate at or above `to`, or until the blocks end. Counts in `totals`. */
 async function* encodeChain(
-  { genesis, epochs, to, blocks }: ExportedChain,
+  { genesis, epochs, to, head = Number.POSITIVE_INFINITY, blocks }: ExportedChain,
   totals: ExportTotals,
 ): AsyncGenerator<Bytes> {
   let progressPrintedAt = performance.now();
@@ -210,7 +213,7 @@ async function* encodeChain(
     let bytes = encodeChainBlockRecord(block);
     if (totals.first === undefined) {
       if (height > to) throw blocksMissingError(`the oldest block that is kept is ${height}, which lies above ${to}`);
-      const proofs = leadingEpochProofsFor(header, epochs()).map(encodeProofRecord);
+      const proofs = leadingEpochProofsFor(header, epochs(), head).map(encodeProofRecord);
       bytes = concatAll([CHAIN_TAG, genesis.chainId, ...proofs, bytes]);
     }
     yield bytes;
@@ -251,10 +254,12 @@ function canEndChainFile(
 
 /**
  * [WIRE-37] Returns the proofs up to the first block's epoch.
- * The blocks prove later epochs, except those that a recovery started.
+ * The blocks prove later epochs, except those that a recovery started. A recovery above `head` is left out, because a
+ * verifier would then demand inclusion proofs, which this log cannot give.
  */
-function leadingEpochProofsFor({ height, epoch }: BlockHeader, epochs: EpochChain): readonly Bytes[] {
-  const proofs = epochProofsUpTo(epochs, asEpoch(Math.max(epoch, epochs.lastRecovered)));
+function leadingEpochProofsFor({ height, epoch }: BlockHeader, epochs: EpochChain, head: number): readonly Bytes[] {
+  const reached = epochs.recoveredEpochs.filter((each) => epochs.at(each)!.start.height <= head); // a known epoch
+  const proofs = epochProofsUpTo(epochs, asEpoch(Math.max(epoch, ...reached)));
   if (proofs !== null) return proofs;
   throw new CommandError({
     code: 'epochs-unknown',

@@ -74,9 +74,8 @@ const proofSchema = z.discriminatedUnion('kind', [
 type FileVerifier = Verifier & { readonly document: Bytes; readonly recoveries: readonly Bytes[] };
 
 /**
- * On success, the returned facts are true of this chain, and no recovery in `recoveries` has dropped them.
- * Takes a proof of any kind, and works offline. Compare the result with what you expect: a valid proof may be about
- * another transaction or key, or of another `kind`.
+ * Verifies a proof of any kind offline, and returns what it proves. Compare the result with what you expect: a valid
+ * proof may be about another transaction or key, or of another `kind`.
  *
  * @param file the proof as text, as bytes, or as a stream of bytes. Only a chain file is never held in memory whole.
  * @param genesis the genesis document, from a source that you trust

@@ -96,8 +96,10 @@ t.test('[REC-50] the kept proofs count only while they hold exactly the accepted
   const first = recoveryAt(2);
   const replacement = recoveryAt(1, first.digest);
   const keptBase = (...accepted: Control[]) =>
-    loadRecoveryProofs(join(folder, 'genesis.json'), { ...world.genesis, recoveries: accepted.map(({ digest }) => digest) })
-      ?.last.start.height;
+    loadRecoveryProofs(join(folder, 'genesis.json'), {
+      ...world.genesis,
+      recoveries: accepted.map(({ digest }) => digest),
+    })?.last.start.height;
 
   await accept(first);
   t.equal(keptBase(first), 2);
@@ -112,7 +114,11 @@ t.test('[REC-45] a draft from files that predate an accepted recovery calls the 
   const { folder } = await createHost(t, 'client');
   const accepted = toHex(recoveryAt(2).digest);
   const { block, certificate } = world.blocks[1]!;
-  const shown = { chainId: toHex(world.genesis.chainId), proofs: [], found: [{ certificate, header: block.headerBytes }] };
+  const shown = {
+    chainId: toHex(world.genesis.chainId),
+    proofs: [],
+    found: [{ certificate, header: block.headerBytes }],
+  };
   const draftFrom = async (more: Partial<Memory> = {}) => {
     for (const name of by) {
       const { epoch: _, ...memory } = memoryOfLog(name, 2);
@@ -126,7 +132,10 @@ t.test('[REC-45] a draft from files that predate an accepted recovery calls the 
   const atNode = await draftFrom({ missingRecoveries: [accepted] });
   writeFileSync(join(folder, 'recoveries'), accepted);
   for (const run of [atNode, await draftFrom()]) {
-    t.match(run, { code: 3, stdout: `the loss is unknown: these files are older than the accepted recovery ${accepted}` });
+    t.match(run, {
+      code: 3,
+      stdout: `the loss is unknown: these files are older than the accepted recovery ${accepted}`,
+    });
     t.notMatch(run.stdout, 'no decided block is lost');
   }
 });

@@ -11,6 +11,7 @@ import { z } from 'zod';
 import { toHex } from '../../../crypto/bytes.ts';
 import { native } from '../../../crypto/native.ts';
 import type { NodeConfig } from '../../../daemon/config.ts';
+import { describeMissingRecovery, MISSING_RECOVERY_REMEDY } from '../../../daemon/inspect/why/checks.ts';
 import { addEpochsFromLog, readEpochs } from '../../../daemon/node/epoch-files.ts';
 import { isLockedByOther, withFolderLock } from '../../../daemon/node/folder-lock.ts';
 import { HistoryError, historyForkError } from '../../../daemon/node/history-error.ts';
@@ -42,6 +43,9 @@ export async function checkEpoch(
   api: NodeApi | null,
   { isRunning, timeoutMs }: { readonly isRunning: boolean; readonly timeoutMs: number },
 ): Promise<DoctorFinding> {
+  const [missing] = loadEpochs(genesis, ownEpochsFile(config)).missingRecoveries;
+  if (missing !== undefined) return failureFinding(describeMissingRecovery(toHex(missing)), MISSING_RECOVERY_REMEDY);
+
   if (isRunning) return checkRunningEpoch(config, genesis, api, timeoutMs);
   if (!existsSync(config.logDir)) return okFinding('the node has no log yet');
 

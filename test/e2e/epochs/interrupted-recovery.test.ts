@@ -62,6 +62,11 @@ t.test('[REC-55] a killed step of a recovery completes when it is repeated', asy
   await net.accept('node-1');
   await net.replaceHost('node-0');
 
+  step(t, 'the export of a log below the base verifies');
+  await net.ok('audit', 'export', '--offline', '--network', 'net/node-1', '--out', 'behind.chain');
+  t.match(await net.synod('verify', 'behind.chain', ...GENESIS), { code: 0 });
+  await net.ok('recover', 'accept', 'recovery.json', ...GENESIS);
+
   const { signState, owner } = (await loadNodeFiles(net.path('net/node-1'))).keys[0]!;
   const readState = () => inspectSignState(signState, owner);
 
@@ -72,11 +77,21 @@ t.test('[REC-55] a killed step of a recovery completes when it is repeated', asy
   });
 
   const keys = rekeyed.flatMap((name) => ['--key', `${name}=${net.keyOf(name)}`]);
-  const draft = ['recover', 'draft', 'node-1.memory', ...keys, ...GENESIS, '--force', '--out', 'new.json', '--overwrite'];
+  const draft = [
+    'recover',
+    'draft',
+    'node-1.memory',
+    ...keys,
+    ...GENESIS,
+    '--force',
+    '--out',
+    'new.json',
+    '--overwrite',
+  ];
   const drafts = await killAtEachStep(draft, async () => {
     t.match(await net.synod(...draft), { stdout: /the hash of this recovery/ });
   });
-  t.ok(freezes > 0 && drafts > 0);
+  t.ok(freezes > 0 && drafts > 0, 'both were killed');
   await net.signRecovery(['node-1'], rekeyed, all);
 
   step(t, 'the acceptance of a replacement');

@@ -4,9 +4,11 @@
 import { copyFileSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import t from 'tap';
 import { readControlFile } from '../../../cli/shared/control-file.ts';
-import { connect } from '../../../client/index.ts';
-import { ascii, toHex } from '../../../crypto/bytes.ts';
-import { SecretKey } from '../../../keys/keypair.ts';
+import { chainOf } from '../../../client/ledger/certified-state.ts';
+import { QueryConnection } from '../../../client/net/conversation.ts';
+import { openWebSocket } from '../../../client/net/socket.ts';
+import { toHex } from '../../../crypto/bytes.ts';
+import { native } from '../../../crypto/native.ts';
 import { membersMin, protocols } from '../../../protocol/base/modes.ts';
 import { launchBrowser } from '../../support/browser.ts';
 import { eventually, PATIENCE_MS } from '../../support/eventually.ts';
@@ -24,7 +26,7 @@ const missing = /\[recovery-missing\]/;
 
 /** Returns the status and the code of an answer. Null between two roles. */
 async function ask(net: RecoveryNet, name: string, path: string, body?: string) {
-  const post = { method: 'POST', body, headers: { 'content-type': 'application/octet-stream' } };
+  const post = { method: 'POST', body: body ?? null, headers: { 'content-type': 'application/octet-stream' } };
   const response = await fetch(`${net.api(name)}${path}`, body === undefined ? {} : post).catch(() => null);
   const text = await response?.text().catch(() => undefined);
   return response && text !== undefined ? `${response.status} ${/"code":"([\w-]+)"/.exec(text)?.[1]}` : null;
@@ -57,6 +59,8 @@ for (const protocol of casesOf(protocols, ['pbft', 'cheap-paxos']))
 
     step(t, 'a member starts with the hash');
     await acceptHash(stopped);
+    const { stdout, stderr } = await net.synod('doctor', `net/${stopped}`);
+    t.match(stdout + stderr, 'synod recover accept FILE', 'doctor');
     net.start(stopped);
     for (const name of ['reader', running, stopped]) {
       for (const path of ['/readyz', '/v1/blocks/1', '/v1/deliver?after=start', '/v1/grants', '/v1/epochs'])
@@ -67,14 +71,11 @@ for (const protocol of casesOf(protocols, ['pbft', 'cheap-paxos']))
     }
     t.notOk(await net.tryWrite('node-0'), 'the others do not get their votes');
 
-    const genesis = readFileSync(net.path('net/genesis.json'));
-    const sources = [{ name: running, url: ws(running) }];
-    const client = await connect({ genesis, replicas: [], sources, key: SecretKey.generate() });
-    const submitted = client.submit(ascii('pay'));
-    submitted.catch(() => {});
-    await eventually('the client is sent away', () => client.status()[0]?.lastCode === 'recovery-missing');
-    await client.close();
-    await t.rejects(submitted);
+    const epochs = chainOf(readFileSync(net.path('net/genesis.json')), {});
+    const target = { url: ws(running), epochs, crypto: native, openSocket: openWebSocket, timeoutMs: PATIENCE_MS };
+    const connection = new QueryConnection(target);
+    t.equal(await connection.ask({ kind: 'query-checkpoint' }), null);
+    t.equal(connection.code, 'recovery-missing', 'at the port of the SDK');
 
     step(t, 'the node says why');
     const remedy = /synod recover accept FILE/;
@@ -155,7 +156,10 @@ for (const protocol of casesOf(['pbft', 'raft'] as const, ['pbft']))
     await page.goto(net.api('node-0'));
     const card = page.getByRole('region', { name: 'Check a proof' });
     await card.getByLabel('Receipt or other proof').setInputFiles(net.path('dropped.receipt'));
-    await card.getByRole('status').filter({ hasText: /Not checked.*disaster recovery/s }).waitFor();
+    await card
+      .getByRole('status')
+      .filter({ hasText: /Not checked.*disaster recovery/s })
+      .waitFor();
     await browser.close();
 
     step(t, 'a draft from the old files calls the loss unknown');

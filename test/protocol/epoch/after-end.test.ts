@@ -246,7 +246,7 @@ t.test('EVD-5: another block of an ended epoch, signed by old keys', async (t) =
   const certificate = certified(first, below, 0, ['b', 'c', 'd']);
   const low = await files.chain('low.chain', [{ block: below, certificate }]);
   const unknown = await files.audit(late, low);
-  t.match(unknown, { code: 0, json: { verdict: 'clean' } });
+  t.match(unknown, { code: 6, json: { verdict: 'unknown' } });
   t.strictSame(unknown.json.needs, [{ file: low, what: 'blocks', epoch: 0, from: 2, to: 3 }]);
   t.match((await files.printed(late, low)).stdout, /give a chain file that holds the blocks 2 to 3\n$/);
   t.strictSame(named((await files.audit(late, low, truth)).json), ['b 0 two-commits', 'c 0 two-commits']);
