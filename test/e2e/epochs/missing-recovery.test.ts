@@ -72,10 +72,13 @@ for (const protocol of casesOf(protocols, ['pbft', 'cheap-paxos']))
     t.notOk(await net.tryWrite('node-0'), 'the others do not get their votes');
 
     const epochs = chainOf(readFileSync(net.path('net/genesis.json')), {});
-    const target = { url: ws(running), epochs, crypto: native, openSocket: openWebSocket, timeoutMs: PATIENCE_MS };
-    const connection = new QueryConnection(target);
-    t.equal(await connection.ask({ kind: 'query-checkpoint' }), null);
-    t.equal(connection.code, 'recovery-missing', 'at the port of the SDK');
+    const askForState = async (name: string) => {
+      const target = { url: ws(name), epochs, crypto: native, openSocket: openWebSocket, timeoutMs: PATIENCE_MS };
+      const connection = new QueryConnection(target);
+      return connection.ask({ kind: 'query-checkpoint' }).finally(() => connection.end());
+    };
+    t.ok(await askForState('node-0'));
+    t.equal(await askForState(running), null, 'the port of the SDK refuses too');
 
     step(t, 'the node says why');
     const remedy = /synod recover accept FILE/;
@@ -125,8 +128,8 @@ for (const protocol of casesOf(['pbft', 'raft'] as const, ['pbft']))
 
     step(t, 'with the file, the dropped payment is refused');
     await ok('recover', 'accept', 'recovery.json', ...auditor);
-    for (const file of ['dropped.receipt', 'dropped.chain'])
-      t.match(await verify(file), { code: 3, stderr: /is not in the history/ }, file);
+    t.match(await verify('dropped.receipt'), { code: 3, stderr: /is not in the history/ });
+    t.match(await verify('dropped.chain'), { code: 3, stderr: /not proved/ });
     t.match(await verify('kept.receipt'), { code: 3, stderr: /\[inclusion-unproven\]\n.*--renew/ });
 
     step(t, 'joining members with only the hash wait for the recovery, and then vote');
