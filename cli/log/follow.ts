@@ -6,17 +6,19 @@
 
 import { fstatSync } from 'node:fs';
 import { InvalidArgumentError, Option } from 'commander';
+import { ClientError } from '../../client/errors.ts';
 import type { Client, FollowedBlock } from '../../client/index.ts';
 import { readAllUpTo } from '../../client/read-whole.ts';
 import { systemTransactionIndexes } from '../../client/system.ts';
 import { toBase64 } from '../../crypto/base64.ts';
-import { toHex } from '../../crypto/bytes.ts';
+import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import { bytesForDisplay } from '../../crypto/exact-text.ts';
+import { readOwnReaderKey } from '../../daemon/access/local-credentials.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { loadReaderKey, readerCommand, withClient } from '../shared/clients.ts';
 import { CommandError, EXIT } from '../shared/errors.ts';
 import { readFileChunks } from '../shared/input-files.ts';
-import { findNetwork } from '../shared/network.ts';
+import { findNetwork, type Network } from '../shared/network.ts';
 import type { OptionsOf } from '../shared/options.ts';
 import { printNotice, writeJson, writeLine } from '../shared/output.ts';
 import { integerParser } from '../shared/values.ts';
@@ -75,7 +77,7 @@ async function followChain(options: Options): Promise<void> {
 
   await terminatePartialLine();
   try {
-    await withClient({ network, key: await loadReaderKey(options, network) }, (client) => printStream(client, options));
+    await printAcrossRestarts(network, options);
   } catch (error) {
     // Ctrl-C is the usual end of an endless stream.
     const isInterrupted = error instanceof CommandError && error.exit === EXIT.interrupted;
@@ -83,17 +85,36 @@ async function followChain(options: Options): Promise<void> {
   }
 }
 
-async function printStream(client: Client, { after, from = 'newest', to, json, headersOnly }: Options): Promise<void> {
+/** [AUTH-25] A restart of the folder's node outdates the read credential. The stream then goes on with the new one. */
+async function printAcrossRestarts(network: Network, options: Options): Promise<void> {
+  const rest = { ...options };
+  for (let key = await loadReaderKey(options, network); ;)
+    try {
+      return await withClient({ network, key }, (client) => printStream(client, rest));
+    } catch (error) {
+      const isRefused = error instanceof ClientError && error.code === 'read-refused';
+      const renewed = isRefused && 'passes' in key && network.config && readOwnReaderKey(network.config);
+      if (!renewed || equalBytes(renewed.publicKey, key.publicKey)) throw error;
+      key = renewed;
+    }
+}
+
+/** Moves the start in `rest` past all that it has printed. */
+async function printStream(client: Client, rest: { -readonly [Name in keyof Options]: Options[Name] }): Promise<void> {
+  const { after, from = 'newest', to, json, headersOnly } = rest;
   const end = to === undefined ? {} : { to };
   if (after === undefined) {
-    for await (const block of client.follow({ from, headersOnly: headersOnly === true, ...end }))
+    for await (const block of client.follow({ from, headersOnly: headersOnly === true, ...end })) {
       await (json ? writeJson(blockToJson(block, client.epochs)) : writeLine(describeBlock(block, client.epochs)));
+      rest.from = block.header.height + 1;
+    }
     return;
   }
 
   const onStatus = (status: string) =>
     printNotice(status === 'live' ? 'current: a quorum of the members answers' : 'not current: too few members answer');
-  for await (const { data, ...facts } of client.deliver({ after, onStatus, ...end }))
+  for await (const { data, ...facts } of client.deliver({ after, onStatus, ...end })) {
+    rest.after = facts.position;
     if (json) await writeJson({ ...facts, data: toBase64(data) });
     else {
       const { position, time, submitter } = facts;
@@ -101,6 +122,7 @@ async function printStream(client: Client, { after, from = 'newest', to, json, h
         `${position}  ${new Date(time).toISOString()}  ${submitter}  ${bytesForDisplay(data, previewCharsMax)}`,
       );
     }
+  }
 }
 
 /**

@@ -54,6 +54,10 @@ export const commandErrors = {
   'file-unusable': [failure, 'the system refuses a file; check its owner and mode, its volume, and the disk'],
   'token-file-mode': [usage, 'users other than its owner may read or write a file of tokens; run `chmod 600` on it'],
   'token-needs-tls': [usage, 'a token would cross the network in plain text; use `https://`, or give `--allow-http`'],
+  'token-unconfirmed': [
+    unreachable,
+    'a token has ended here, but another node may still accept it; connect that node, or forget it',
+  ],
   'access-open': [usage, 'the node serves callers without a token; add `--close` or `--leave-open`'],
   'tls-unreadable': [
     failure,

@@ -24,6 +24,7 @@
 
 import { type Bytes, equalBytes } from '../../crypto/bytes.ts';
 import { asHash, type Hash, type Height } from '../../protocol/base/types.ts';
+import { hasNotices } from '../../protocol/base/versions.ts';
 import { bundleSigningBytes, type SignedBundle } from '../../protocol/chain/bundle.ts';
 import { gapAt, isBlockMissing } from '../../protocol/chain/gaps.ts';
 import { isSelfAuthorised } from '../../protocol/engine/grants.ts';
@@ -38,6 +39,7 @@ import {
   isClientKind,
   isRefusal,
 } from '../../protocol/wire/codec.ts';
+import { CLAIM_BYTES } from '../../protocol/wire/limits.ts';
 import { StorageError } from '../../storage/errors.ts';
 import { needsReadPermission } from '../access/access.ts';
 import type { TimeAccount } from '../access/budget.ts';
@@ -95,6 +97,8 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   #framesBytes = 0;
   #paused = false;
   #isOpen = true;
+  /** [AUTH-28] True while a returning node cannot judge this client's read credential. */
+  #awaitsNotices: boolean;
   /** By digest in hex: the bundles whose receipt is outstanding. */
   readonly #awaitingReceipt = new Map<string, SignedBundle>();
   /** The bundles of `#awaitingReceipt` that wait for the uplink, oldest first. */
@@ -137,6 +141,15 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       (frame) => this.#sendIfMayRead(frame),
       this.#onFailure,
     );
+
+    if (socket.isBound && socket.build && !hasNotices(socket.build))
+      gateway.notices?.recordOlderBuild(socket.clientKey);
+    const wait = gateway.findReaderWait?.(socket);
+    this.#awaitsNotices = wait !== undefined;
+    void wait?.then(() => {
+      this.#awaitsNotices = false;
+      this.onDrain();
+    });
   }
 
   /** Runs work for this client. If the work throws or rejects, ends the connection. */
@@ -209,7 +222,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
 
     // Stop reading from a client that does not read its answers, or whose time account owes too much.
     // Further frames wait in the client's memory, until `onDrain` resumes reading.
-    if (!this.#isWritable() || this.account.deferIfOverdrawn(this.#onSolvent)) {
+    if (this.#awaitsNotices || !this.#isWritable() || this.account.deferIfOverdrawn(this.#onSolvent)) {
       this.#pauseReading();
       return false;
     }
@@ -287,6 +300,10 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
       }
       case 'query-epochs':
         return this.#queries.chargeAndSend(this.#gateway.epochsFrame(message.from));
+      case 'query-notices':
+        return this.#answerNoticesQuery(message.known);
+      case 'notices':
+        return this.#receiveNotices(message.notices);
       default:
         // isClientKind allows only the kinds above, but the types cannot express that.
         return this.#disconnect('kind-not-for-replicas');
@@ -299,6 +316,25 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
    */
   #mayRead(): boolean {
     return this.#gateway.mayRead(this.#socket);
+  }
+
+  /** [AUTH-24] A stranger gets only the fingerprints, and can then show that it shares a token. */
+  #answerNoticesQuery(theirs: Bytes): void {
+    const { notices, signer } = this.#gateway;
+    const { clientKey, isBound } = this.#socket;
+    if (isBound) notices?.recordContact(clientKey, theirs);
+
+    const isEntitled = this.#mayRead() || (isBound && notices?.hasNoticeOf(clientKey));
+    const missing = notices && isEntitled ? notices.listMissing(theirs) : [];
+    const known = notices?.known ?? new Uint8Array();
+    this.account.charge((known.length + theirs.length) * this.account.prices.transaction);
+    this.#queries.chargeAndSend(signer.signFrame({ kind: 'notices-here', known, notices: missing }));
+  }
+
+  #receiveNotices(notices: readonly Bytes[]): void {
+    const { prices } = this.account;
+    for (const { length } of notices) this.account.surcharge(prices.key + (length / CLAIM_BYTES) * prices.transaction);
+    if (this.#gateway.notices?.receive(notices) === false) this.#disconnect('notice-invalid');
   }
 
   /** Records a query for the head, and returns the milliseconds since the previous one. */

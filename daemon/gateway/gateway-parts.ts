@@ -6,6 +6,7 @@ import type { QueryCheckpoint, QueryDetail, QueryState } from '../../protocol/wi
 import type { WireContext } from '../../protocol/wire/codec.ts';
 import type { Reader } from '../access/access.ts';
 import type { TimeAccount, TimeBudget } from '../access/budget.ts';
+import type { Notices } from '../access/notices.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ServiceMeter } from '../telemetry/service-meter.ts';
 import type { AddressQuota } from './address-quota.ts';
@@ -41,6 +42,9 @@ export interface GatewayParts {
   readonly now: () => number;
   readonly lacksRecovery?: (() => boolean) | undefined;
   mayRead(reader: Reader): boolean;
+  /** Resolves when `mayRead` can judge this client. Undefined if it can now. */
+  readonly findReaderWait?: ((reader: Reader) => Promise<void> | undefined) | undefined;
+  readonly notices?: Notices | undefined;
   readonly finality: RefusalFinality | undefined;
   /** Returns the members of the latest known epoch. */
   latestMembers(): readonly { readonly publicKey: Bytes }[];

@@ -38,6 +38,7 @@ import type {
 import { EPOCH_PROOFS_BYTES_MAX, EPOCH_PROOFS_MAX, type WireContext } from '../../protocol/wire/codec.ts';
 import type { Reader } from '../access/access.ts';
 import { type TimeAccount, TimeBudget } from '../access/budget.ts';
+import type { Notices } from '../access/notices.ts';
 import { FetchServer } from '../loop/fetch-server.ts';
 import type { Meter, ReplicaPort } from '../ports.ts';
 import type { ServiceMeter } from '../telemetry/service-meter.ts';
@@ -50,6 +51,7 @@ import type { OnFailure } from './failures.ts';
 import type { RefusalFinality } from './finality.ts';
 import { FollowSource } from './follow-source.ts';
 import { createFrameSigner, type FrameSigner, type SignStatement } from './frame-signer.ts';
+import type { GatewayParts } from './gateway-parts.ts';
 import { defaultGatewayLimits, type GatewayLimits } from './limits.ts';
 import { LogReader } from './log-reader.ts';
 import { ReceiptTracker } from './receipt-tracker.ts';
@@ -82,6 +84,10 @@ export interface GatewayOptions {
   readonly lacksRecovery?: () => boolean;
   /** Default: every key may read. */
   readonly mayRead?: (reader: Reader) => boolean;
+  /** Default: no client waits. */
+  readonly findReaderWait?: GatewayParts['findReaderWait'];
+  /** Default: the node has none, and takes none. */
+  readonly notices?: Notices;
   /** True if this node is an auxiliary in the epoch that goes on from this height. Default: never. */
   readonly isAuxiliaryAt?: (height: number) => boolean;
   /** Default: every refusal is final. */
@@ -205,6 +211,8 @@ export class Gateway {
       isAuxiliaryAt: options.isAuxiliaryAt ?? (() => false),
       lacksRecovery: options.lacksRecovery,
       mayRead: options.mayRead ?? (() => true),
+      findReaderWait: options.findReaderWait,
+      notices: options.notices,
       encodedReport: options.report ?? (() => new Uint8Array()),
       replica,
       limits,

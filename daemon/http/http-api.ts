@@ -442,6 +442,14 @@ export class HttpApi {
     this.#answeredSockets.delete(socket);
     this.#slots.markBusy(socket);
 
+    // [AUTH-28] A returning node may not know yet that this token has ended.
+    const wait = this.#options.access?.findTokenWait(request.headers.authorization);
+    if (wait === undefined) this.#serveCall(listener, call);
+    else void wait.then(() => call.isClosed || this.#serveCall(listener, call));
+  }
+
+  #serveCall(listener: HttpListener, call: Call): void {
+    const { response } = call;
     const respond = (answer: Reply | Problem) => this.#runOrDisconnect(response, () => this.#respond(call, answer));
     const fail = (error: unknown) => this.#runOrDisconnect(response, () => this.#respondToFailure(call, error));
     try {

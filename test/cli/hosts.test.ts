@@ -182,7 +182,7 @@ t.test("[AUTH-18] the commands' token is void until the node holds its ports", a
   const config = loadNodeConfigAsOwner(node);
   const { chainId } = unwrapOrThrow(loadGenesis(native, config.genesis)).genesis;
   fs.mkdirSync(config.dataDir, { recursive: true });
-  const { ownToken, saveOwnToken } = await createLocalCredentials(config, [], chainId, { warn() {} } as never);
+  const { ownToken, saveOwnToken } = await createLocalCredentials(config, [], chainId, [], { warn() {} } as never);
   t.not(readOwnToken(config), ownToken);
   await saveOwnToken();
   t.equal(readOwnToken(config), ownToken);

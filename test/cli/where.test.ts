@@ -49,6 +49,7 @@ const lines: Readonly<Record<string, readonly string[]>> = {
   'node token import': ['--none'],
   'node token rotate': ['ops'],
   'node token revoke': ['ops'],
+  'node token forget': ['second'],
   'app check': ['app.js', '--replay', 'net.chain'],
   'app set-aside': [],
   'change app skip': ['0'.repeat(64), '--plan'],

@@ -38,6 +38,7 @@ export const nodeFiles: readonly NodeFile[] = [
   { name: 'app/', group: 'setup' },
   { name: 'app-certified.json', group: 'setup', hidesRollback: true },
   { name: 'reader.json', group: 'setup' },
+  { name: 'notices/', group: 'setup', sample: '0'.repeat(64) },
   { name: 'recorder/', group: 'setup', sample: '1.flight' },
   { name: 'incidents.json', group: 'setup', sample: '' },
   { name: 'last-backup', group: 'setup', sample: '' },
