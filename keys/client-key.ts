@@ -16,6 +16,8 @@ export interface ClientSigner {
   readonly publicKey: Bytes;
   /** [AUTH-12] The read credentials that the client shows in its hello. */
   readonly passes?: Bytes | undefined;
+  /** [AUTH-25] The sponsors' notices that name this key. The client sends them after the handshake. */
+  readonly notices?: readonly Bytes[] | undefined;
   /** 64 bytes, over the layout of protocol/chain/bundle.ts. */
   signBundle(digest: Hash): Bytes;
   /**
@@ -26,11 +28,15 @@ export interface ClientSigner {
 }
 
 /** [KEY-4] A client's key signs bundles and statements of one chain, and nothing in the layout of a vote. */
-export function clientSigner(secret: SecretKey & Pick<ClientSigner, 'passes'>, chainId: Hash): ClientSigner {
+export function clientSigner(
+  secret: SecretKey & Pick<ClientSigner, 'passes' | 'notices'>,
+  chainId: Hash,
+): ClientSigner {
   const frameBytes: FrameSigningBytes = (kind, payload) => frameSigningBytes(chainId, kind, payload);
   return {
     publicKey: secret.publicKey,
     passes: secret.passes,
+    notices: secret.notices,
     signBundle: (digest) => signBytes(secret, bundleSigningBytes(chainId, digest)),
     signStatement: (kind, payload) => signBytes(secret, checkedStatementBytes(frameBytes, kind, payload)),
   };

@@ -15,6 +15,7 @@
 //   authority.ts     an operator: epoch changes; an issuer: grants
 //   join.ts          a new replica: the epoch change that brings it in
 //   reader-pass.ts   a node: the read credential with which the commands in its folder read
+//   notice.ts        a node: its current readers, and its claims about tokens
 //   party.ts         a founder: its entry in the genesis document
 //   user-key.ts      a ledger's user: transactions, which only the application checks
 //

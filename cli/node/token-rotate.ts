@@ -3,7 +3,15 @@
 // The node cannot open the client key without a token, so the command needs the old one. That token comes from standard
 // input, because every user of the host can read a command's arguments. token-record.ts has the rules of a rotation.
 
-import { endOf, findSecret, lifetimeOf, newestSecretOf, type TokenRecord } from '../../daemon/access/token-record.ts';
+import {
+  claimsOf,
+  endOf,
+  findSecret,
+  idOf,
+  lifetimeOf,
+  newestSecretOf,
+  type TokenRecord,
+} from '../../daemon/access/token-record.ts';
 import { SECRETS_MAX, TOKEN, TOKEN_NAME, TokenStore } from '../../daemon/access/tokens.ts';
 import { usageError } from '../shared/errors.ts';
 import { decodeTextStrictly, readStandardInput, STANDARD_INPUT } from '../shared/input-files.ts';
@@ -13,6 +21,7 @@ import { promptHidden } from '../shared/passphrase.ts';
 import { listTokensInText, TOKEN_FILE_BYTES_MAX } from '../shared/token-files.ts';
 import { withTokenLock } from './token-lock.ts';
 import { makeRedirectedOutputPrivate, NEW_BACKUP_NOTICE, printToken } from './token-output.ts';
+import { awaitHolders, unconfirmedError } from './token-revoke.ts';
 
 /** A later end has no ISO text with a year of four digits. */
 const LAST_TIME = Date.UTC(9999, 11, 31);
@@ -60,6 +69,14 @@ export async function rotateToken(name: string, node: string | undefined, option
     'If other nodes share this token, export and import the tokens before a program uses the new one.',
     NEW_BACKUP_NOTICE,
   ]);
+
+  const holders = await awaitHolders(config, new Map([[idOf(record), claimsOf(record)]]));
+  if (holders.unconfirmed.length > 0)
+    throw unconfirmedError(
+      holders,
+      `${name} is rotated here, and the printed token works`,
+      'Keep the printed token, and do not rotate again. Import an export of this node there, which also ends the old token.',
+    );
 }
 
 const LIST_REMEDY = '`synod node token list` shows the names.';

@@ -1,16 +1,17 @@
 // `synod node token`: creates, lists, rotates and revokes the bearer tokens of one node's HTTP API.
 //
 // The command only edits the node's files, and a running node notices the change without a restart. A
-// token is printed once and cannot be shown again. Tokens are local: no other member knows them, and they are not on
-// the chain.
+// token is printed once and cannot be shown again. Tokens are not on the chain, and only the nodes that have imported a
+// token know it. token-revoke.ts waits until those nodes have ended a token too.
 
 import { Command, InvalidArgumentError, Option } from 'commander';
 import { type AccessRole, roles } from '../../daemon/access/roles.ts';
-import { endOf, newestSecretOf, secretsOf, type TokenRecord } from '../../daemon/access/token-record.ts';
+import { TokenHolders, UNNAMED_EXPORTER } from '../../daemon/access/token-holders.ts';
+import { endOf, idOf, newestSecretOf, secretsOf, type TokenRecord } from '../../daemon/access/token-record.ts';
 import { TOKEN_NAME, TOKENS_MAX, type TokenSet, TokenStore, tokenSetSchema } from '../../daemon/access/tokens.ts';
 import type { NodeConfig } from '../../daemon/config.ts';
 import { allowHttpConfigOption } from '../shared/config-edits.ts';
-import { usageError } from '../shared/errors.ts';
+import { CommandError, usageError } from '../shared/errors.ts';
 import { decodeTextStrictly, parseJsonText, readStandardInput, STANDARD_INPUT } from '../shared/input-files.ts';
 import { announceDefaultTarget, loadNodeConfigAsOwner, nodeArgument } from '../shared/network.ts';
 import { commandLine, formatTable, printNotice, writeJson, writeLine } from '../shared/output.ts';
@@ -18,6 +19,7 @@ import { parseDuration, parseFutureTime } from '../shared/values.ts';
 import { type AccessChoice, applyAccessChoice, closeOption, leaveOpenOption } from './anonymous-access.ts';
 import { withTokenLock } from './token-lock.ts';
 import { makeRedirectedOutputPrivate, NEW_BACKUP_NOTICE, printToken } from './token-output.ts';
+import { forgetHost, revokeToken } from './token-revoke.ts';
 import { rotateToken } from './token-rotate.ts';
 
 type Options = { readonly json?: true };
@@ -53,7 +55,7 @@ Examples:
   addSubcommand('create', 'synod node token create shop --role submit,read')
     .summary('create a token, and print it')
     .description(
-      'Create a token, and print it. The token cannot be shown again. If the node lets callers without a token ' +
+      'On success, this node accepts the printed token, for each of its roles that the node serves. The token cannot be shown again. If the node lets callers without a token ' +
         'use a permissioned chain, you must give --close or --leave-open.',
     )
     .argument('<name>', 'a name of your choice, by which you can later revoke the token')
@@ -84,9 +86,9 @@ Examples:
   addSubcommand('rotate', 'synod node token rotate shop < shop.token > new.token')
     .summary('replace a token, and keep its client key and grant')
     .description(
-      'Read the old token from standard input, and print a new one with the same name, roles and client key. Both ' +
-        'work during the overlap, and no issuer must sign. The old token may have expired. If it was stolen, revoke ' +
-        'it instead.',
+      'On success, this node accepts the printed token, and the old one ends with the overlap at all your nodes. ' +
+        'Give the old token on standard input; it may have expired. The name, the roles and the client key stay, so no ' +
+        'issuer must sign. Other nodes get the new token by an import. If the old token was stolen, revoke it instead.',
     )
     .argument('<name>', 'the name of the token')
     .addArgument(nodeArgument())
@@ -109,23 +111,38 @@ Examples:
   addSubcommand('revoke', 'synod node token revoke shop')
     .summary('revoke a token')
     .description(
-      'Revoke a token. The node refuses it from then on, and so the older and newer tokens of its rotations. Also ' +
-        "have the grant of the token's client key revoked.",
+      'On success, this token reads nothing more at any of your nodes. That includes the older and newer tokens of ' +
+        'its rotations. This node refuses the token at once. If a node that is known to hold the token does not ' +
+        "confirm, the command fails, and can be repeated. Also have the grant of the token's client key revoked.",
     )
     .argument('<name>', 'the name of the token')
     .addArgument(nodeArgument())
     .action(revokeToken);
 
+  addSubcommand('forget', 'synod node token forget observer-3fa9c210')
+    .summary('stop waiting for a host that is gone for good')
+    .description(
+      'On success, this node no longer waits for that host, at a start or when a token ends. If the host returns, ' +
+        'it learns of the revocations, and counts again.',
+    )
+    .argument('<host>', 'the name that `node token revoke` has printed')
+    .addArgument(nodeArgument())
+    .action(forgetHost);
+
   addSubcommand('export', 'synod node token export > tokens.json')
     .summary("print the tokens' hashes and the revocations, for another node")
-    .description("Print the tokens' hashes and the revocations, for another node behind the same load balancer.")
+    .description(
+      'On success, the output lets another of your nodes accept every token of this node. It holds hashes and ' +
+        'revocations, and no token.',
+    )
     .addArgument(nodeArgument())
     .action(exportTokens);
 
   addSubcommand('import', 'synod node token import < tokens.json\n  $ synod node token import --from-backup shop ops')
     .summary("add another node's tokens and revocations, or those of a restored backup")
     .description(
-      'Add the output of `node token export` from standard input. A restored node that had tokens is not ready ' +
+      'On success, this node accepts each given token that has not ended, and no token that the export has ended. ' +
+        'Give the output of `node token export` on standard input. A restored node that had tokens is not ready ' +
         "before an import. It keeps its backup's tokens as unconfirmed, and every import without --from-backup discards " +
         'those.',
     )
@@ -147,14 +164,20 @@ Examples:
 
 async function exportTokens(node: string | undefined): Promise<void> {
   makeRedirectedOutputPrivate();
-  const tokens = new TokenStore(loadNodeConfigAsOwner(node).dataDir);
+  const config = loadNodeConfigAsOwner(node);
+  const tokens = new TokenStore(config.dataDir);
   if (tokens.areLost) throw usageError('this node still waits for its own tokens', 'Export them at another node.');
 
   const set = tokens.export();
   const damaged = tokens.listNames().filter((name) => !Object.hasOwn(set.tokens, name));
+  // The rest may be what repairs the other node, so it is printed anyway.
+  await writeJson({ ...set, from: config.member });
   if (damaged.length > 0)
-    printNotice(`These tokens are left out, because their records are damaged: ${damaged.join(', ')}.`);
-  await writeJson(set);
+    throw new CommandError({
+      code: 'file-unusable',
+      sentence: `these tokens are left out, because their records are damaged: ${damaged.join(', ')}`,
+      remedy: 'Import an export of another node, or revoke them. Then export again.',
+    });
 }
 
 type ImportOptions = AccessChoice & { readonly none?: true; readonly fromBackup?: readonly string[] };
@@ -193,12 +216,19 @@ export async function importTokenSet(config: NodeConfig, set: TokenSet, options:
   const tokens = new TokenStore(config.dataDir);
   const held = [...tokens.readHeld()];
   const addsTokens = Object.keys(set.tokens).some((name) => tokens.readRecord(name) === null);
+  const idsBefore = new Set(Object.values(tokens.export().tokens).map(idOf));
   const before = JSON.stringify(tokens.export().tokens);
   if (addsTokens || options.close) await applyAccessChoice(config, options);
 
   const problem = await withTokenLock(config, () => tokens.import(set));
   if (problem !== null)
     throw usageError(`the export is not imported: ${problem}`, 'Revoke what is in the way, and export again.');
+
+  // [AUTH-27] The exporter holds these tokens too, even if it never connects to this node.
+  const { from = UNNAMED_EXPORTER } = set;
+  const added = Object.entries(tokens.export().tokens).filter(([, record]) => !idsBefore.has(idOf(record)));
+  for (const [name, record] of from === config.member ? [] : added)
+    await new TokenHolders(config.dataDir).markImported(idOf(record), name, from);
 
   const discarded = held
     .filter(([name, { clientKey }]) => tokens.readRecord(name)?.clientKey !== clientKey)
@@ -244,6 +274,11 @@ async function createToken(
   const tokens = new TokenStore(config.dataDir);
   const names = tokens.listNames();
   if (config.http === null) throw usageError('this node has no HTTP API', 'Set `http` in its config file.');
+  if (options.role.every((role) => config.http?.roles?.[role]?.access === 'off'))
+    throw usageError(
+      'this node serves none of these roles',
+      'Create the token at another node, or change `http.roles`.',
+    );
   if (!TOKEN_NAME.test(name)) throw usageError('a name has 1 to 32 characters out of a-z, 0-9 and -');
   if (names.includes(name))
     throw usageError(`the token ${name} exists`, 'Rotate it, revoke it, or choose another name.');
@@ -268,7 +303,9 @@ function describeRecord(name: string, record: TokenRecord | null) {
   if (record === null)
     return { name, roles: [], created: null, until: null, isExpired: false, clientKey: null, older: [] };
 
-  const { created, until = null } = newestSecretOf(record);
+  const newest = newestSecretOf(record);
+  const { created } = newest;
+  const until = newest.replacedUntil === undefined ? (newest.until ?? null) : new Date(endOf(newest)).toISOString();
   const older = secretsOf(record)
     .slice(0, -1)
     .filter((secret) => endOf(secret) > Date.now())
@@ -276,13 +313,16 @@ function describeRecord(name: string, record: TokenRecord | null) {
       created: secret.created,
       until: Number.isFinite(endOf(secret)) ? new Date(endOf(secret)).toISOString() : null,
     }));
-  const isExpired = endOf(newestSecretOf(record)) <= Date.now();
+  const isExpired = endOf(newest) <= Date.now();
   return { name, roles: record.roles, created, until, isExpired, clientKey: record.clientKey, older };
 }
 
 async function listTokens(node: string | undefined, options: Options): Promise<void> {
   const tokens = new TokenStore(loadNodeConfigAsOwner(node).dataDir);
-  const rows = tokens.listNames().map((name) => describeRecord(name, tokens.readRecord(name)));
+  const rows = tokens.listNames().map((name) => {
+    const record = tokens.readRecord(name);
+    return describeRecord(name, record && tokens.withLearntEnds(record));
+  });
   const held = [...tokens.readHeld()].map(([name, record]) => describeRecord(name, record));
   if (options.json) return await writeJson({ tokens: rows, ...(held.length > 0 && { held }) });
 
@@ -300,26 +340,4 @@ async function listTokens(node: string | undefined, options: Options): Promise<v
     return [toCells(label, row), ...row.older.map((older) => toCells(`${row.name} (older)`, older))];
   });
   await writeLine(formatTable([['name', 'roles', 'created', 'until', 'client key'], ...cells]));
-}
-
-async function revokeToken(name: string, node: string | undefined): Promise<void> {
-  const config = loadNodeConfigAsOwner(node);
-  const tokens = new TokenStore(config.dataDir);
-  announceDefaultTarget({ network: node });
-  const record = tokens.readRecord(name) ?? tokens.readHeld().get(name);
-  if (!(await withTokenLock(config, () => tokens.revoke(name))))
-    throw usageError(`there is no token ${name}`, '`synod node token list` shows the names.');
-  await writeLine(
-    `${name} is revoked.${record?.roles.includes('submit') ? ` Its client key was ${record.clientKey}.` : ''}`,
-  );
-
-  if (record === undefined)
-    printNotice(
-      `the record of ${name} was damaged, so the revocation ends every earlier token of that name, at each node that imports it; at a node that does not run release 0.6.0 or later, revoke the name too`,
-    );
-
-  // The salt stays in backups and exports, and gives the client key to the token's holder.
-  printNotice(
-    commandLine`If its client key has a grant, ask the issuer to revoke that too: synod grant revoke ${record?.clientKey ?? 'KEY'} --key ISSUER.key`,
-  );
 }

@@ -17,7 +17,7 @@ import { passphraseSource } from '../../daemon/config.ts';
 import { deferred } from '../../daemon/shared/deferred.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { loadKey } from '../../keys/keystore.ts';
-import { attachReaderPasses } from '../../keys/reader-pass.ts';
+import { attachReaderPasses, deriveReader } from '../../keys/reader-pass.ts';
 import type { Member } from '../../protocol/base/types.ts';
 import { chooseDialAddress, configuredAddress } from '../../protocol/epoch/address.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
@@ -165,7 +165,8 @@ export async function loadNodeReaderKey(
   try {
     const passphrase = passphraseSource(passphraseFile ?? config.passphraseFile);
     const { secret } = await loadKey({ path: config.key, passphrase, rootOpensAny: true });
-    return attachReaderPasses(SecretKey.generate(), [secret], epochs.last.chainId);
+    const { chainId } = epochs.last;
+    return attachReaderPasses(deriveReader(secret, chainId), [secret], chainId);
   } catch (error) {
     if (passphraseFile !== undefined) throw error;
     return SecretKey.generate();

@@ -19,6 +19,7 @@ import type { Bytes } from '../../crypto/bytes.ts';
 import type { Crypto } from '../../crypto/provider.ts';
 import { type ClientSigner, clientSigner } from '../../keys/client-key.ts';
 import { SecretKey } from '../../keys/keypair.ts';
+import { hasNotices } from '../../protocol/base/versions.ts';
 import type { EpochDocument } from '../../protocol/epoch/document.ts';
 import type { ClientMessage } from '../../protocol/wire/client-messages.ts';
 import { encodeFrame, encodePayload, type Frame } from '../../protocol/wire/codec.ts';
@@ -85,6 +86,10 @@ export class ClientAuthenticator {
     if (step.peer !== null) {
       this.keys = new ConnectionKeys(this.#identity, step.peer);
       this.#signedPart = createQueryBinder(step.peer);
+
+      // [AUTH-25] The sponsor's node may have stopped before it could announce this reader.
+      const { notices = [] } = this.#signer;
+      if (notices.length > 0 && hasNotices(step.peer.build)) this.send({ kind: 'notices', notices });
     }
     return step;
   }

@@ -64,6 +64,8 @@ export class QueryConnection {
   build: Build | null = null;
   /** The epoch of the node's log, as it said in the handshake. */
   epoch: number | null = null;
+  /** The key that the node has proved in the handshake. */
+  key: Bytes | null = null;
   isOpen = true;
   /** Why the connection has ended: the argument of `end`, or the failure of the node or of the socket. */
   code = 'closed';
@@ -184,6 +186,7 @@ export class QueryConnection {
       this.build = ('refused' in step ? step.proved : step)?.peer?.build ?? null;
       if ('refused' in step) return this.#close(step.refused);
       this.epoch = step.peer?.epoch ?? null;
+      this.key = step.peer?.key ?? null;
       if (step.peer !== null) this.#resolveReady();
       return;
     }

@@ -22,6 +22,7 @@ import type { EpochChain } from '../../protocol/verify/verify.ts';
 import type { ClientMessage } from '../../protocol/wire/client-messages.ts';
 import type { ReplicaPort } from '../ports.ts';
 import { OWN_TOKEN_PREFIX } from './local-credentials.ts';
+import type { Notices } from './notices.ts';
 import { type AccessSettings, accessModeOf, isReadingClosed, SettingsWatcher } from './openness.ts';
 import type { AccessRole } from './roles.ts';
 import { describeExpiry, type TokenCheck, type TokenHolder, TokenStore } from './tokens.ts';
@@ -42,6 +43,8 @@ export const needsReadPermission: Readonly<Record<ClientMessage['kind'], boolean
   'query-detail': true,
   'query-proof': true,
   challenge: true,
+  'query-notices': false,
+  notices: false,
 };
 
 export const hasIssuers = ({ issuers }: Pick<EpochDocument, 'issuers'>): boolean => (issuers?.length ?? 0) > 0;
@@ -65,6 +68,7 @@ interface Settings extends AccessSettings {
 
 /** A connection of the client API. */
 export interface Reader {
+  readonly clientKey: Bytes;
   readonly readsAs: Bytes;
   readonly isBound: boolean;
 }
@@ -85,12 +89,14 @@ export class Access {
   readonly #epochs: EpochChain;
   readonly #namedKeys: ReadonlySet<string>;
   readonly #tokens: TokenStore;
+  readonly #notices: Notices | undefined;
   /** The members' keys of all epochs before this one, in hex. */
   #formerMembers: { readonly epoch: Epoch; readonly keys: ReadonlySet<string> } | undefined;
   /** The result of `hasEverHadIssuers` at this last epoch. Every frame of a stream needs it. */
   #pastIssuers: { readonly epoch: Epoch; readonly exist: boolean } | undefined;
 
-  constructor(config: Settings, replica: ReplicaPort, epochs: EpochChain) {
+  constructor(config: Settings, replica: ReplicaPort, epochs: EpochChain, notices?: Notices) {
+    this.#notices = notices;
     this.#config = config;
     this.#watcher = config.file === undefined ? null : new SettingsWatcher(config.file, config);
     this.#replica = replica;
@@ -118,16 +124,31 @@ export class Access {
     return this.#watcher?.settings ?? this.#config;
   }
 
-  get #isReadingClosed(): boolean {
+  get isReadingClosed(): boolean {
     const byDefault = this.#hasEverHadIssuers;
     return isReadingClosed(this.#config, byDefault) || isReadingClosed(this.#settingsInFile, byDefault);
   }
 
   /** [AUTH-5] [AUTH-11] True if the client may read now. */
-  mayRead({ readsAs: key, isBound }: Reader): boolean {
-    if (!this.#isReadingClosed) return true;
-    if (!isBound) return false;
+  mayRead({ clientKey, readsAs, isBound }: Reader): boolean {
+    if (!this.isReadingClosed) return true;
+    const isOutdated = !equalBytes(clientKey, readsAs) && this.#notices?.isOutdated(readsAs, clientKey);
+    return isBound && !isOutdated && this.isKnownReader(readsAs);
+  }
 
+  /** [AUTH-28] Resolves when this client can be judged. Undefined if that is so now. */
+  findReaderWait({ clientKey, readsAs }: Reader): Promise<void> | undefined {
+    return this.isReadingClosed && !equalBytes(clientKey, readsAs) ? this.#notices?.readerWait : undefined;
+  }
+
+  /** [AUTH-28] Resolves when this request's token can be judged. Undefined if that is so now. */
+  findTokenWait(authorization?: string): Promise<void> | undefined {
+    const holder = this.#notices?.isWaitingForHolders ? this.findTokenHolder(authorization) : null;
+    return holder === null || holder.isOfCommands ? undefined : this.#notices?.findTokenWait(holder.name);
+  }
+
+  /** True if this key may read where reading is closed. */
+  isKnownReader(key: Bytes): boolean {
     const { epoch, members } = this.#epochs.last;
     if (members.some(({ publicKey }) => equalBytes(publicKey, key))) return true;
 

@@ -4,7 +4,8 @@
 // passphrase. So at each start the node writes one file into its data directory, for its own user alone:
 //   - A new reading key. This node serves that key as a named client, which a backup needs.
 //   - A read credential for that key from each replica key (keys/reader-pass.ts). Other nodes accept it while this node
-//     is down.
+//     is down, and until it starts again (notices.ts).
+//   - The notices that name that key. A command shows them, because the node may have stopped before it could.
 //   - A new token for this node's HTTP API. It dies with the process, so it is worthless to a program that takes the
 //     port while the node is down. That program may still be there when the node starts. So the file first has a
 //     void token, and gets the real one when the node holds its ports (node/services.ts).
@@ -17,7 +18,7 @@ import { existsSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { hexSchema, hexToBytes, tryParseJsonAs } from '../../client/json.ts';
-import { toHex } from '../../crypto/bytes.ts';
+import { type Bytes, toHex } from '../../crypto/bytes.ts';
 import { SEED_BYTES, SecretKey } from '../../keys/keypair.ts';
 import { attachReaderPasses, type ReaderKey } from '../../keys/reader-pass.ts';
 import { announceSecretAccess } from '../../keys/secret-access.ts';
@@ -37,6 +38,8 @@ export const OWN_TOKEN_PREFIX = 'synod__';
 const schema = z.object({
   seed: hexSchema.check(z.length(2 * SEED_BYTES)),
   passes: hexSchema,
+  /** Absent if an older release has written the file. */
+  notices: z.array(hexSchema).optional(),
   token: hexSchema,
   app: z.string().optional(),
   appOptions: z.array(z.string()).optional(),
@@ -46,6 +49,18 @@ const readerFilePath = ({ dataDir }: NodeConfig): string => join(dataDir, 'reade
 
 const generateOwnToken = (): string => OWN_TOKEN_PREFIX + toHex(randomBytes(32));
 
+const seedsOfNodes = new WeakMap<NodeConfig, Buffer>();
+
+/** Returns the same seed for each role of a running node, so that a change of role ends no command. */
+function readerSeedOf(config: NodeConfig): Buffer {
+  const seed = seedsOfNodes.get(config) ?? randomBytes(SEED_BYTES);
+  seedsOfNodes.set(config, seed);
+  return seed;
+}
+
+/** Returns the public key of the reader that `createLocalCredentials` writes for this node. */
+export const readerOf = (config: NodeConfig): Bytes => SecretKey.fromSeed(readerSeedOf(config)).publicKey;
+
 /**
  * Writes the file, with a void token. Returns the config with the new key among its clients, and with the real token.
  * `saveOwnToken` writes the file again, with that token.
@@ -54,13 +69,15 @@ export async function createLocalCredentials(
   config: NodeConfig,
   keys: readonly SecretKey[],
   chainId: Hash,
+  notices: readonly Bytes[],
   logger: Logger,
 ) {
-  const seed = randomBytes(SEED_BYTES);
+  const seed = readerSeedOf(config);
   const { publicKey, passes } = attachReaderPasses(SecretKey.fromSeed(seed), keys, chainId);
 
   const [app, appSocket] = [config.app, config.appSocket].map((path) => path && resolve(path));
-  const content = { seed: toHex(seed), passes: toHex(passes), app, appOptions: config.appOptions, appSocket };
+  const reader = { seed: toHex(seed), passes: toHex(passes), notices: notices.map((each) => toHex(each)) };
+  const content = { ...reader, app, appOptions: config.appOptions, appSocket };
   const save = (token: string): Promise<void> => {
     const text = JSON.stringify({ ...content, token: token.slice(OWN_TOKEN_PREFIX.length) });
     return writeFileAtomically(readerFilePath(config), Buffer.from(text)).catch((error) =>
@@ -92,7 +109,10 @@ function readReaderFile(config: NodeConfig) {
 
 export function readOwnReaderKey(config: NodeConfig): ReaderKey | null {
   const stored = readReaderFile(config);
-  return stored && Object.assign(SecretKey.fromSeed(hexToBytes(stored.seed)), { passes: hexToBytes(stored.passes) });
+  if (stored === null) return null;
+
+  const notices = stored.notices?.map((each) => hexToBytes(each));
+  return Object.assign(SecretKey.fromSeed(hexToBytes(stored.seed)), { passes: hexToBytes(stored.passes), notices });
 }
 
 export function readOwnToken(config: NodeConfig): string | null {

@@ -33,6 +33,7 @@ import { z } from 'zod';
 import { toHex } from '../../crypto/bytes.ts';
 import { SecretKey } from '../../keys/keypair.ts';
 import { type AccessRole, roles } from './roles.ts';
+import { type Claim, endByClaims, NO_END } from './token-claims.ts';
 
 const CIPHER = 'aes-256-gcm';
 const TAG_BYTES = 16;
@@ -103,6 +104,28 @@ export const lifetimeOf = ({ created, until }: TokenSecret): number => toMs(unti
 /** True if `other` is a copy of this record that has a newer token. */
 export const isOutdatedBy = (record: TokenRecord, other: TokenRecord): boolean =>
   idOf(record) === idOf(other) && toMs(newestSecretOf(other).created) > toMs(newestSecretOf(record).created);
+
+const toClaimTime = (time: string | undefined): number => Math.min(Math.max(toMs(time) || 0, 0), NO_END);
+
+/** [AUTH-26] Returns what this record says about the ends of its tokens. An expiry is the same in each copy. */
+export function claimsOf(record: TokenRecord): Claim[] {
+  const claims = secretsOf(record).map(({ created, replacedUntil }) => ({
+    created: toClaimTime(created),
+    end: toClaimTime(replacedUntil),
+  }));
+  const oldest = claims[0]!.created; // never empty
+  const hasDropped = oldest > toClaimTime(record.created);
+  return hasDropped ? [{ created: oldest - 1, end: 0 }, ...claims] : claims;
+}
+
+/** Returns the record as if its own rotations had ended its tokens as these claims do. The checksum no longer fits. */
+export function withEnds(record: TokenRecord, claims: readonly Claim[]): TokenRecord {
+  const shorten = <Secret extends TokenSecret>(secret: Secret): Secret => {
+    const end = endByClaims(claims, toClaimTime(secret.created));
+    return end < toClaimTime(secret.replacedUntil) ? { ...secret, replacedUntil: toText(end) } : secret;
+  };
+  return isRotated(record) ? { ...record, secrets: record.secrets.map(shorten) } : shorten(record);
+}
 
 function checksumOf(record: TokenRecord): string {
   const secrets = secretsOf(record).map((each) => [

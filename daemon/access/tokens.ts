@@ -12,7 +12,9 @@
 // [AUTH-23] "Unknown" is a final answer, so it needs an intact store. A damaged or vanished record gives another result.
 // So does a missing folder `tokens`, since a node cannot tell whether it has lost that folder or has never had one.
 //
-// Nodes behind one balancer share their tokens by `export` and `import`. A revoked token never returns by itself:
+// Nodes behind one balancer share their tokens by `export` and `import`, and learn each other's revocations and ends of
+// overlaps by themselves (notices.ts). A learnt end is in the file `tokens/ends.ID`, because only a token can rewrite its
+// record. A revoked token never returns by itself:
 //   - A revocation leaves the file `tokens/revoked.ID`. Exports and backups carry those files, and nothing drops them.
 //   - Revocations after a backup may be lost with the old host. So a restore stores the backup's records as
 //     *unconfirmed*, in the file `tokens-held`, where no request finds them. The mark `tokens-lost` keeps the node
@@ -22,7 +24,7 @@
 //     client keys are unchanged, so their grants still apply, and no issuer must sign.
 
 import { createHash, randomBytes } from 'node:crypto';
-import { existsSync, type Stats, statSync } from 'node:fs';
+import { existsSync, rmSync, type Stats, statSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
@@ -35,7 +37,9 @@ import { errorMessageOf } from '../../storage/errors.ts';
 import { listFolderContent, makeDirectory, syncDirectory, writeFileAtomically } from '../../storage/files.ts';
 import { readStoredFileSync } from '../../storage/stored-file.ts';
 import type { AccessRole } from './roles.ts';
+import { type Claim, endByClaims, NO_END, REVOCATION } from './token-claims.ts';
 import {
+  claimsOf,
   createRecord,
   endOf,
   findSecret,
@@ -50,6 +54,7 @@ import {
   rotateRecord,
   secretsOf,
   type TokenRecord,
+  withEnds,
 } from './token-record.ts';
 
 export const TOKENS_MAX = 256;
@@ -61,12 +66,23 @@ export const TOKEN = /^synod_([a-z0-9-]{1,32})_[0-9a-f]{64}$/;
 /** The output of `synod node token export`. It holds no token, but with a token it gives that token's client key. */
 export const tokenSetSchema = z.object({
   at: z.iso.datetime(),
+  /** The exporter's name. Absent in a backup, and if an older release has made the export. */
+  from: z.string().regex(TOKEN_NAME).optional(),
   tokens: z.record(z.string().regex(TOKEN_NAME), recordSchema),
   revoked: z.array(z.string().regex(/^[0-9a-f]{64}$/)),
 });
 export type TokenSet = z.output<typeof tokenSetSchema>;
 
 const REVOKED = 'revoked.';
+const ENDS = 'ends.';
+const claimsSchema = z.array(z.object({ created: z.int().min(0).max(NO_END), end: z.int().min(0).max(NO_END) }));
+/** A file system may give the same time to two changes that are this close. */
+const SAME_TIME_MS = 1_000;
+
+export interface ClaimedToken {
+  readonly name: string;
+  readonly claims: readonly Claim[];
+}
 
 /** The files that a restore leaves beside the folder `tokens`. */
 type RestoreFile = 'held' | 'lost' | 'restored';
@@ -201,7 +217,8 @@ export class TokenStore {
     if (record === 'missing') return this.#checkWithoutFile(token, name);
 
     this.#rememberRecord(name, record);
-    return this.#isRevoked(idOf(record)) ? { status: 'unknown' } : checkAgainstRecord(token, name, record);
+    if (this.#isRevoked(idOf(record))) return { status: 'unknown' };
+    return checkAgainstRecord(token, name, this.withLearntEnds(record));
   }
 
   #shareForTurn(token: string, valid: ValidToken): void {
@@ -234,7 +251,62 @@ export class TokenStore {
   /** True if this holder's record has a file here, and a token that is valid now. */
   isStillValid({ name, clientKey }: Pick<TokenHolder, 'name' | 'clientKey'>): boolean {
     const record = this.#readUnrevoked(name);
-    return record?.clientKey === clientKey && secretsOf(record).some((secret) => endOf(secret) > Date.now());
+    if (record?.clientKey !== clientKey) return false;
+    return secretsOf(this.withLearntEnds(record)).some((secret) => endOf(secret) > Date.now());
+  }
+
+  /** [AUTH-26] Returns the record with the ends that other nodes have claimed. The result must not be stored. */
+  withLearntEnds(record: TokenRecord): TokenRecord {
+    const path = join(this.#directory, ENDS + idOf(record));
+    // The node writes a damaged file again, from the notices that it has stored.
+    return isPresent(path) ? withEnds(record, tryParseJsonAs(claimsSchema, readText(path)) ?? []) : record;
+  }
+
+  /**
+   * Returns the claims about each record that is not revoked, also if it is unconfirmed, by id.
+   * One record that the system refuses must not keep the others from ending, so it is only named.
+   */
+  listClaims(): { claimed: Map<string, ClaimedToken>; unreadable: string[] } {
+    const claimed = new Map<string, ClaimedToken>();
+    const unreadable: string[] = [];
+    const add = (name: string, record: TokenRecord | null) =>
+      record && claimed.set(idOf(record), { name, claims: claimsOf(this.withLearntEnds(record)) });
+
+    for (const [name, record] of this.readHeld()) add(name, record);
+    for (const name of this.listNames())
+      try {
+        add(name, this.#readUnrevoked(name));
+      } catch {
+        unreadable.push(name); // The token's requests report the error.
+      }
+    return { claimed, unreadable };
+  }
+
+  /** Returns a text that changes with `listClaims` and `listRevoked`. Null if a change could go unnoticed now. */
+  readStamp(): string | null {
+    const times = [this.#directory, this.#pathOf('held')].map(
+      (path) => statSync(path, { throwIfNoEntry: false })?.ctimeMs ?? 0,
+    );
+    return times.some((time) => Math.abs(Date.now() - time) < SAME_TIME_MS) ? null : times.join();
+  }
+
+  /** [AUTH-26] Ends the tokens of this record no later than another node's claims say. */
+  async applyClaims(name: string, id: string, theirs: readonly Claim[]): Promise<void> {
+    if (endByClaims(theirs, REVOCATION.created) === REVOCATION.end) {
+      await this.addRevoked([id]);
+      // A command may have created another token of that name meanwhile.
+      const record = this.readRecord(name);
+      if (record !== null && idOf(record) === id) rmSync(join(this.#directory, name), { force: true });
+      return;
+    }
+
+    const own = this.listClaims().claimed.get(id)?.claims ?? [];
+    const ends = own.map(({ created, end }) => ({ created, end: Math.min(end, endByClaims(theirs, created)) }));
+    await this.#writeFile(
+      ENDS + id,
+      `${JSON.stringify(ends)}
+`,
+    );
   }
 
   /** Describes the newest token of each intact record, also if it has expired. The end of an overlap does not show. */

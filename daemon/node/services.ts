@@ -19,7 +19,8 @@ import { lastAgreedEpoch } from '../../protocol/epoch/document.ts';
 import { rulesPayload } from '../../protocol/epoch/rules.ts';
 import type { EpochChain } from '../../protocol/verify/verify.ts';
 import { Access } from '../access/access.ts';
-import { createLocalCredentials } from '../access/local-credentials.ts';
+import { createLocalCredentials, readerOf } from '../access/local-credentials.ts';
+import { Notices } from '../access/notices.ts';
 import { TokenStore } from '../access/tokens.ts';
 import { hasApp } from '../config.ts';
 import { askForRecentBlock, ChainTime } from '../gateway/chain-time.ts';
@@ -49,6 +50,7 @@ import type { Hosting, HostingParts } from './hosting.ts';
 import type { NodeContext } from './node-context.ts';
 import { chooseReadingKey, type OwnKey } from './node-keys.ts';
 import type { RecoveryWatch } from './recovery-watch.ts';
+import { NoticeExchange } from './notice-exchange.ts';
 import { Scrubber } from './scrubber.ts';
 import { computeSocketLimits } from './socket-limits.ts';
 
@@ -85,7 +87,17 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
   const { logger, metrics, resources, unavailableBlocks } = given;
   const { replica, epochs } = role;
   const secrets = role.keys.map(({ secret }) => secret);
-  const config = await createLocalCredentials(given.config, secrets, given.genesis.chainId, logger);
+  const notices: Notices = resources.closeOnExit(
+    new Notices({
+      config: given.config,
+      keys: secrets,
+      reader: readerOf(given.config),
+      epochs,
+      isKnownReader: (key) => access.isKnownReader(key),
+      logger,
+    }),
+  );
+  const config = await createLocalCredentials(given.config, secrets, given.genesis.chainId, notices.own, logger);
   const context = { ...given, config };
   attachMonitoring(context, role);
   const limits = computeSocketLimits(config, replica.document.members.length, logger);
@@ -99,7 +111,7 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
       isOpen ? (findNotReadyReason(reporter.report(), replica.document)?.code ?? null) : 'starting',
   });
 
-  const access = resources.closeOnExit(new Access(config, replica, epochs));
+  const access: Access = resources.closeOnExit(new Access(config, replica, epochs, notices));
   const readerLags = openReaderLags(context, role);
   const { reporter, incidents } = await openReporter(context, role, app, (): Transport => transport);
 
@@ -120,6 +132,8 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
       isAuxiliaryAt: (height) => isAuxiliaryAt(epochs.documents, config.member, height),
       lacksRecovery: () => lacksRecovery(role),
       mayRead: (reader) => access.mayRead(reader),
+      findReaderWait: (reader) => access.findReaderWait(reader),
+      notices,
       named: new Set(Object.values(config.clients)),
       ownKeys: new Set(Object.values(given.config.clients)),
       limits: limits.gateway,
@@ -136,6 +150,11 @@ export async function openServices(given: NodeContext, role: RoleParts): Promise
   resources.onExit(() => {
     isOpen = false;
   });
+
+  // No member can dial an observer, so an observer cannot know whether a member needs its notice.
+  const isNeeded = () => role.transport.self === null || access.isReadingClosed || notices.hasTokens;
+  resources.closeOnExit(new NoticeExchange({ config, epochs, key: () => nodeKeyOf(role), notices, isNeeded }));
+  notices.start();
 
   http = await openHttp(context, role, {
     access,

@@ -65,6 +65,10 @@ export class NodeConnection {
     return this.#connection.build;
   }
 
+  get key(): QueryConnection['key'] {
+    return this.#connection.key;
+  }
+
   get epoch(): QueryConnection['epoch'] {
     return this.#connection.epoch;
   }

@@ -5,6 +5,7 @@
 // and slows down, and a client that lets too many bytes pile up is disconnected.
 
 import type { Bytes } from '../../crypto/bytes.ts';
+import type { Build } from '../../protocol/base/versions.ts';
 import type { RemoteEnd } from '../../protocol/wire/handshake.ts';
 import { createQueryBinder, type SignedPart } from '../../protocol/wire/signed-part.ts';
 import { type Connection, closeCode } from './connection.ts';
@@ -14,6 +15,8 @@ export interface ClientSocket {
   readonly clientKey: Bytes;
   /** [AUTH-12] The key whose right to read the client has: `clientKey`, or the sponsor of its read credential. */
   readonly readsAs: Bytes;
+  /** What the client says about its program. */
+  readonly build?: Build;
   /** [WIRE-51] False if another host may have relayed that proof, and may replay the client's frames. */
   readonly isBound: boolean;
   readonly signedPart: SignedPart;
@@ -72,6 +75,7 @@ export function attachClientSocket({
   const socket: ClientSocket = {
     clientKey: peer.key,
     readsAs,
+    build: peer.build,
     isBound: peer.boundTo !== null,
     signedPart: createQueryBinder(peer),
     address: connection.address,

@@ -1,5 +1,5 @@
 // The two version numbers that this build knows. docs/reference/compatibility.md says when each one rises.
-//   wire   The format of messages. The two ends of a connection use the highest one that both know, so replicas can be
+//   wire   The kinds of messages. The two ends of a connection use the highest one that both know, so replicas can be
 //          upgraded one at a time.
 //   rules  What makes a block valid. All replicas must apply the same rules, so the epoch names them, and only an epoch
 //          change raises them.
@@ -24,7 +24,9 @@
 // the document.
 
 const WIRE_MIN = 5;
-const WIRE_MAX = 5;
+const WIRE_MAX = 6;
+/** The first wire format with the kinds for notices. It changes no other kind. */
+const WIRE_OF_NOTICES = 6;
 /** A genesis document with earlier rules is refused. The rules of later epochs only rise. */
 export const RULES_MIN = 5;
 const RULES_MAX = 6;
@@ -48,3 +50,6 @@ export function commonWireVersion(a: Build, b: Build): number | null {
   const wire = Math.min(a.wireMax, b.wireMax);
   return wire >= Math.max(a.wireMin, b.wireMin) ? wire : null;
 }
+
+/** [VER-9] True if this build knows the kinds for notices. The client API of an older one would close the connection. */
+export const hasNotices = ({ wireMax }: Build): boolean => wireMax >= WIRE_OF_NOTICES;

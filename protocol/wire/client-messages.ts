@@ -84,7 +84,9 @@ export type ClientMessage =
   | QueryApp
   | FollowApp
   | QueryProof
-  | Challenge;
+  | Challenge
+  | QueryNotices
+  | NoticesMessage;
 
 /** The admission results of one turn of the replica's loop: 1 to 1024, under one signature. */
 export interface Admissions {
@@ -313,6 +315,25 @@ export interface AppStatement {
   readonly hash: Hash;
 }
 
+/** [AUTH-24] Asks for the notices that the sender lacks; answered by `notices-here`. */
+export interface QueryNotices {
+  readonly kind: 'query-notices';
+  /** The fingerprints of the sender's notices, one after the other. */
+  readonly known: Bytes;
+}
+
+/** Passes on notices, which carry their own signatures. It has no answer. */
+export interface NoticesMessage {
+  readonly kind: 'notices';
+  readonly notices: readonly Bytes[];
+}
+
+export interface NoticesHere {
+  readonly kind: 'notices-here';
+  readonly known: Bytes;
+  readonly notices: readonly Bytes[];
+}
+
 export type GatewayMessage =
   | Admissions
   | Receipts
@@ -325,7 +346,8 @@ export type GatewayMessage =
   | ExplainHere
   | AppHere
   | AppStatement
-  | ConfirmationMessage;
+  | ConfirmationMessage
+  | NoticesHere;
 
 /**
  * [WIRE-18] True if the message needs no signature: it carries its own proof, or is a hint whose loss or forgery costs

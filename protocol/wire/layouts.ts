@@ -106,6 +106,9 @@ const members = scalarField((f, name): WorkingSet['members'] => {
 });
 
 export const nonce = bytesField(32);
+const FINGERPRINTS_BYTES_MAX = limit.NOTICES_MAX * limit.NOTICE_FINGERPRINT_BYTES;
+const fingerprints = bytesField(0, FINGERPRINTS_BYTES_MAX);
+const notices = listField(bytesField(1, limit.NOTICE_BYTES_MAX), { max: limit.FRAME_NOTICES_MAX });
 export const header = bytesField(HEADER_BYTES);
 export const links = listField(header, { max: limit.LINKS_MAX });
 const hashListField = (max: number) => listField(bytesField(32), { max });
@@ -300,6 +303,8 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
     part: uintField(),
   },
   'follow-app': { from: heightField(), count: uintField(STATEMENTS_DUE_MAX, 1) },
+  'query-notices': { known: fingerprints },
+  notices: { notices },
 
   admissions: {
     admissions: listField(
@@ -349,6 +354,7 @@ const layouts: { readonly [K in FlatKind]: Layout<AnyMessage & { kind: K }> } = 
     hash,
   },
   confirmation: { epoch: epochField(), height: heightField(), root: hash },
+  'notices-here': { known: fingerprints, notices },
 };
 
 /** Only the frame's size limits such a message. A signature is three values in 68 bytes, and a bundle three in 70. */
@@ -420,6 +426,15 @@ function scanLimitsOf(kind: FlatKind): ScanLimits {
         bytesMax: limit.EPOCH_PROOFS_BYTES_MAX + 512,
         depthMax: 2,
         valuesMax: 3 + limit.EPOCH_PROOFS_MAX,
+      };
+    case 'query-notices':
+      return { bytesMax: FINGERPRINTS_BYTES_MAX + 8, depthMax: 1, valuesMax: 2 };
+    case 'notices':
+    case 'notices-here':
+      return {
+        bytesMax: FINGERPRINTS_BYTES_MAX + limit.FRAME_NOTICES_BYTES_MAX + 512,
+        depthMax: 2,
+        valuesMax: 3 + limit.FRAME_NOTICES_MAX,
       };
     case 'head':
       return { bytesMax: 16_384, depthMax: 4, valuesMax: 7 + CERTIFICATE_VALUES_MAX };

@@ -58,3 +58,14 @@ export const RANGE_PROOF_HASHES_MAX = 106;
 
 /** [PLACE-1] The round trip that a member reports if it has measured none, or a longer one. */
 export const TRIP_MS_UNKNOWN = 10_000;
+
+/** [AUTH-24] The claims of one notice (keys/notice.ts), and its size with them. */
+export const CLAIMS_MAX = 1024;
+export const CLAIM_BYTES = 48;
+export const NOTICE_BYTES_MAX = 256 + CLAIMS_MAX * CLAIM_BYTES;
+/** The notices that one node has. It names each by a fingerprint. */
+export const NOTICES_MAX = 512;
+export const NOTICE_FINGERPRINT_BYTES = 12;
+/** The notices in one frame, and their total size. */
+export const FRAME_NOTICES_MAX = 64;
+export const FRAME_NOTICES_BYTES_MAX = 128 << 10;

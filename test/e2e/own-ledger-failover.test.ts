@@ -239,7 +239,6 @@ print(*sqlite3.connect('data/${file}.db').execute("SELECT balance FROM accounts 
 
   step(t, 'a token that both nodes refuse stops each program');
   await synodOn('member', 'node token revoke ledger net/north');
-  await copyTokensToObserver();
   // A node notices a revocation a moment later, so a sender may need several lines.
   const haveEnded = () => {
     for (const { child } of senders) child.stdin!.write('no payment\n'.repeat(250));

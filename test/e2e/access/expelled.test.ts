@@ -15,7 +15,7 @@ import { native } from '../../../crypto/native.ts';
 import { readOwnReaderKey, readOwnToken } from '../../../daemon/access/local-credentials.ts';
 import { clientSigner } from '../../../keys/client-key.ts';
 import { SecretKey, signBytes } from '../../../keys/keypair.ts';
-import { attachReaderPasses } from '../../../keys/reader-pass.ts';
+import { attachReaderPasses, deriveReader } from '../../../keys/reader-pass.ts';
 import { asHeight } from '../../../protocol/base/types.ts';
 import { encodeGrant, NO_END } from '../../../protocol/chain/grant.ts';
 import { encodeControl } from '../../../protocol/epoch/control.ts';
@@ -173,7 +173,7 @@ const goneReader = readOwnReaderKey(readNodeConfig(at(gone.name)))!;
 t.test('AUTH-12: a pass lets one key read one chain, and nothing more', async (t) => {
   const fresh = () => SecretKey.generate();
   for (const sponsors of [[goneKey], [goneKey, fresh()], [fresh(), goneKey]])
-    t.equal(await read({}, attachReaderPasses(fresh(), sponsors, chainId)), 'follow-blocks');
+    t.equal(await read({}, attachReaderPasses(deriveReader(goneKey, chainId), sponsors, chainId)), 'follow-blocks');
   for (const [name, reader] of Object.entries({
     copied: Object.assign(fresh(), { passes: goneReader.passes }),
     short: Object.assign(fresh(), { passes: goneKey.publicKey }),

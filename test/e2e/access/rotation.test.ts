@@ -146,8 +146,6 @@ t.test("[AUTH-23] a node's own fault gives 503, and an import repairs it", async
 t.test('[AUTH-21] a revocation at a node that has missed a rotation ends both tokens', async (t) => {
   const fresh = await rotate(token, '1h');
   await tokenCommand(`revoke shop net/${second}`);
-  await copyTokens(second, first);
-  await copyTokens(first, second);
   for (const node of [first, second])
     for (const each of [token, fresh]) t.has(await submit(node, each, 'x'), { status: 401 });
 });

@@ -164,11 +164,15 @@ t.test('[AUTH-5] a stranger gets only heads and epoch proofs from the client API
   };
   const digest = fromHex((await blockAt(1)).bundles[0].digest);
   // The fields, a reader's answer, and a stranger's answer.
-  const kinds: Record<Exclude<ClientMessage['kind'], 'submit' | 'query-head'>, [object, string | null, string]> = {
+  const kinds: Record<
+    Exclude<ClientMessage['kind'], 'submit' | 'query-head' | 'notices'>,
+    [object, string | null, string]
+  > = {
     follow: [{ from: 1, to: 1, headersOnly: true, credit: 1 }, 'follow-blocks', 'read-refused'],
     credit: [{ blocks: 1 }, null, 'read-refused'],
     'query-bundle': [{ question: 1, digest }, '1 receipts', '0 receipts'],
     'query-epochs': [{ from: 1 }, 'epochs', 'epochs'],
+    'query-notices': [{ known: new Uint8Array() }, 'notices-here', 'notices-here'],
     'query-checkpoint': [{}, 'checkpoint-here', 'read-refused'],
     'query-state': [{ height: 1, chunk: 0 }, 'state-here', 'read-refused'],
     'query-app': [{ what: 'snapshot', height: 1, part: 0 }, 'app-here', 'read-refused'],

@@ -225,8 +225,6 @@ async function checkTokens(t: Test, firms: Firms): Promise<void> {
 
   step(t, 'a revocation reaches the second host');
   await run('token revoke');
-  t.equal(await statusFor(shop, 'status'), 200);
-  await copyTokens();
   t.equal(await statusFor(shop, 'status'), 401);
 }
 

@@ -160,6 +160,9 @@ export const samples: readonly Message[] = [
   { kind: 'follow-app', from: asHeight(64), count: 96 },
   { kind: 'query-explain', nonce: fx.hashOf(1) },
   { kind: 'query-detail', nonce: fx.hashOf(1), topic: fx.filled(0x61, 64) },
+  { kind: 'query-notices', known: fx.filled(1, 24) },
+  { kind: 'notices', notices: [fx.filled(1, 180)] },
+  { kind: 'notices-here', known: fx.filled(1, 24), notices: [fx.filled(1, 180), fx.filled(2, 228)] },
   { kind: 'explain-here', nonce: fx.hashOf(1), report: fx.filled(1, 90) },
   {
     kind: 'query-proof',
