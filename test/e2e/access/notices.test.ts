@@ -44,7 +44,7 @@ async function start(name: string): Promise<void> {
 }
 
 await Promise.all([member, ...foreign].map(start));
-for (const name of observers) await net.observer(name, {});
+for (const name of observers) await net.observer(name, { peers: {} });
 const granted = [...observers.map((name) => at(name, 'replica.key')), at('client.key')];
 const publicKeys = granted.map((file) => toHex(resolvePublicKey(file)));
 await net.ok('grant', 'add', ...publicKeys, '--key', 'issuer.key', '--network', 'net', '--timeout', '180s');

@@ -237,7 +237,7 @@ export const samples: readonly Message[] = [
   { kind: 'epochs', from: asEpoch(1), proofs: [fx.filled(1, 900), fx.filled(2, 1)] },
   {
     kind: 'hello',
-    build: { ...thisBuild, rules: RULES_MIN },
+    build: { ...thisBuild, wireMin: 5, wireMax: 5, rules: RULES_MIN },
     chainId: fx.chainId,
     epoch: asEpoch(0),
     role: 'client',
