@@ -49,8 +49,8 @@ import { addHostFacts, addHttpFacts, startSelfRequest } from './health-facts.ts'
 import type { Hosting, HostingParts } from './hosting.ts';
 import type { NodeContext } from './node-context.ts';
 import { chooseReadingKey, type OwnKey } from './node-keys.ts';
-import type { RecoveryWatch } from './recovery-watch.ts';
 import { NoticeExchange } from './notice-exchange.ts';
+import type { RecoveryWatch } from './recovery-watch.ts';
 import { Scrubber } from './scrubber.ts';
 import { computeSocketLimits } from './socket-limits.ts';
 
