@@ -57,6 +57,11 @@ const fileAt = (height: number, changes: Partial<WireReceipt> = {}, links = [lin
   must(buildTransactionReceipt({ ...receiptAt(height), ...changes }, knowing(...links), transactionsAt(height), 0));
 const checkFile = (file: TransactionReceipt, ...links: Bytes[]) =>
   codeOf(verifyTransactionReceipt(JSON.stringify(file), knowing(...links)));
+/** Like `checkFile`, for a verifier that has accepted no recovery. */
+const checkWithoutRecovery = (file: TransactionReceipt, ...links: Bytes[]) => {
+  const verifier = knowing(...links);
+  return codeOf(verifyTransactionReceipt(JSON.stringify(file), { ...verifier, epochs: verifier.epochs.copy([]) }));
+};
 
 t.test('WIRE-24: receipts of bundles', async (t) => {
   for (const [index, bundle] of bundles.entries())
@@ -231,20 +236,21 @@ t.test('[WIRE-26] no file is made from a receipt without a header, or for other 
 t.test('[WIRE-40] a receipt has the last epoch proofs up to its epoch, in order, or none', async (t) => {
   const file = fileAt(8);
   const withProofs = (...links: Bytes[]) => ({ ...file, epochs: links.map(toHex) });
-  t.equal(checkFile(file), 'ok');
-  t.equal(checkFile({ ...file, epochs: undefined }, link1, link2), 'ok');
-  t.equal(checkFile(withProofs(link2), link1), 'ok');
-  t.not(checkFile(withProofs(link2)), 'ok');
-  t.equal(checkFile(withProofs(link1), link1, link2), 'certificate-epoch');
-  t.equal(checkFile(withProofs(link1, link1, link2)), 'receipt-malformed');
-  t.equal(checkFile(withProofs(link2, link1), link1, link2), 'certificate-epoch');
+  t.equal(checkWithoutRecovery(file), 'ok');
+  t.equal(checkFile(file), 'recovery-missing', 'REC-50: the accepted recovery drops this history');
+  t.equal(checkWithoutRecovery({ ...file, epochs: undefined }, link1, link2), 'ok');
+  t.equal(checkWithoutRecovery(withProofs(link2), link1), 'ok');
+  t.not(checkWithoutRecovery(withProofs(link2)), 'ok');
+  t.equal(checkWithoutRecovery(withProofs(link1), link1, link2), 'certificate-epoch');
+  t.equal(checkWithoutRecovery(withProofs(link1, link1, link2)), 'receipt-malformed');
+  t.equal(checkWithoutRecovery(withProofs(link2, link1), link1, link2), 'certificate-epoch');
   t.equal(codeOf(verifyTransactionReceipt(JSON.stringify(file), { genesis, crypto: native })), 'certificate-epoch');
 });
 
 t.test('[EPO-28] [WIRE-40] a receipt holds the inclusion proof of its block or of its last header', async (t) => {
   const above = { links: [block(2).headerBytes], certificate: entry(2).certificate };
   const codes = [1, 2, 3].map((height) =>
-    checkFile({ ...fileAt(1, above), inclusion: inclusionToJson(world.inclusionAt(height)!) }, link1),
+    checkWithoutRecovery({ ...fileAt(1, above), inclusion: inclusionToJson(world.inclusionAt(height)!) }, link1),
   );
   t.strictSame(codes, ['ok', 'ok', 'inclusion-unproven']);
 });

@@ -498,7 +498,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     logger: silent,
   });
   const http = await HttpApi.listen({
-    ...(options.access && { access: options.access as Access }),
+    ...(options.access && { access: { findTokenWait: () => undefined, ...options.access } as Access }),
     listen: { host: '127.0.0.1', port: 0, ...options.listen },
     replica,
     gateway,
