@@ -45,7 +45,7 @@
 // 3 to 9: daemon/loop/shares.ts gives each peer its share. In this folder, access.ts, roles.ts and tokens.ts decide who
 // may use the APIs at all.
 
-import { type Bytes, toHex } from '../../crypto/bytes.ts';
+import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { calibrate, type Prices } from './prices.ts';
 import { ABANDONED, CheapestFirstQueue, type RequestScope } from './scheduling.ts';
 
@@ -117,6 +117,8 @@ export interface BudgetOptions {
   readonly shareOf?: (key: Bytes) => number | undefined;
   /** True for other keys that count as an address of their own: those of members and issuers. */
   readonly isKnown?: (key: Bytes) => boolean;
+  /** True if this sponsor's read credential for this reader no longer counts. */
+  readonly isOutdated?: (sponsor: Bytes, reader: Bytes) => boolean;
   /** True if the chain has issuers. Default: true if `shareOf` is given. */
   readonly isClosed?: () => boolean;
   /** Default: measured now. */
@@ -167,14 +169,22 @@ export class TimeBudget {
     );
   }
 
+  /** [AUTH-25] Returns the key whose budget and connection slots a client uses now: its sponsor's, or its own. */
+  payerOf(key: Bytes, sponsor: Bytes): Bytes {
+    return equalBytes(key, sponsor) || this.#options.isOutdated?.(sponsor, key) ? key : sponsor;
+  }
+
   /** [BUD-3] Returns the time account of a connection that has just proved this key. */
-  accountOfClient(address: string, key: Bytes): TimeAccount {
-    const name = toHex(key);
+  accountOfClient(address: string, key: Bytes, sponsor = key): TimeAccount {
+    const keyName = toHex(key);
+    const sponsorName = toHex(sponsor);
     const ownFrom = this.#now() + BUDGET_LIMITS.keyAgeMs;
 
     return this.#createAccount((reading) => {
-      // A grant may begin or end while the connection lasts.
-      const weight = this.#weightOf(key);
+      // A grant or a read credential may begin or end while the connection lasts.
+      const payer = this.payerOf(key, sponsor);
+      const name = payer === key ? keyName : sponsorName;
+      const weight = this.#weightOf(payer);
       if (weight === null) return this.#getOrCreateDebt(address, this.#now() < ownFrom ? '' : name, reading);
       return this.#debtOfKnownKey(name, weight, reading);
     });

@@ -76,8 +76,18 @@ const POLL_MS_MIN = 900;
 const TRANSACTION_BYTES_USUAL = 8;
 /** The least size of an encoded transaction. */
 const TRANSACTION_BYTES_MIN = 3;
-/** [REC-54] A node that lacks an accepted recovery answers only these. A recovery's steps ask for its head and epochs. */
-const KINDS_ABOUT_NODE: readonly Frame['kind'][] = ['query-head', 'query-epochs', 'query-explain', 'query-detail'];
+/**
+ * [REC-54] A node that lacks an accepted recovery takes only these. A recovery's steps ask for its head and epochs, and
+ * each command in a node's folder sends notices first.
+ */
+const KINDS_ABOUT_NODE: readonly Frame['kind'][] = [
+  'query-head',
+  'query-epochs',
+  'query-explain',
+  'query-detail',
+  'query-notices',
+  'notices',
+];
 
 export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWaiter, BundleSender {
   readonly account: TimeAccount;
@@ -112,7 +122,7 @@ export class ClientConnection implements ClientSocketEvents, Worker, ReceiptWait
   constructor(socket: ClientSocket, gateway: ClientConnectionParts) {
     this.#socket = socket;
     this.#gateway = gateway;
-    this.account = gateway.budget.accountOfClient(socket.host, socket.readsAs).scopedTo(this.#owner);
+    this.account = gateway.budget.accountOfClient(socket.host, socket.clientKey, socket.readsAs).scopedTo(this.#owner);
     this.#quotaOwner = gateway.budget.isKnownKey(socket.clientKey) ? toMapKey(socket.clientKey) : socket.host;
 
     this.#sendQueue = new AnswerQueue({

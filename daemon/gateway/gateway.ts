@@ -152,7 +152,9 @@ export class Gateway {
     const isClosed = () => replica.document.issuers !== undefined;
     const isObserver = replica.memberReachability !== undefined;
     const idleMs = isObserver ? () => performance.eventLoopUtilization().idle : undefined;
-    this.budget = new TimeBudget({ isBusy, idleMs, isClosed, isKnown, named: options.named, shareOf, now });
+    const { named, notices } = options;
+    const isOutdated = (sponsor: Bytes, reader: Bytes) => notices?.isOutdated(sponsor, reader) === true;
+    this.budget = new TimeBudget({ isBusy, idleMs, isClosed, isKnown, isOutdated, named, shareOf, now });
 
     this.#signer = createFrameSigner({ publicKey, signStatement });
     this.#fetchServer = new FetchServer({

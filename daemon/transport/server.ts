@@ -360,8 +360,8 @@ export class SocketServer {
     const { onClient, context, credentials, budget } = this.#parts;
 
     let events: ClientSocketEvents | undefined;
-    const isNamed = budget.isNamedInConfig(readsAs);
-    const isGrantValid = () => budget.isKnownKey(readsAs);
+    const isNamed = budget.isNamedInConfig(budget.payerOf(peer.key, readsAs));
+    const isGrantValid = () => budget.isKnownKey(budget.payerOf(peer.key, readsAs));
     const client = {
       connection,
       host: connection.host,

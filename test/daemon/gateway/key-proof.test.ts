@@ -113,3 +113,15 @@ t.test('AUTH-5: a query that waits until after a revocation is not answered', as
   t.equal(await talk.ask({ kind: 'query-checkpoint' }), null);
   t.equal(talk.code, 'read-refused');
 });
+
+t.test('REC-54: a node that lacks a recovery still takes notices, which each command sends first', async (t) => {
+  const client = await (await world(t, { lacksRecovery: () => true })).client();
+  client.send({ kind: 'notices', notices: [Uint8Array.of(1)] });
+  client.send({ kind: 'query-notices', known: new Uint8Array() });
+  client.send({ kind: 'query-head' });
+  await client.next('notices-here');
+  await client.next('head');
+
+  client.send({ kind: 'query-checkpoint' });
+  t.match(await client.closed(), 'recovery-missing');
+});

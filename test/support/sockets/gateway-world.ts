@@ -422,6 +422,7 @@ interface WorldOptions {
   readonly http?: Partial<HttpLimits>;
   readonly listen?: Partial<HttpListen>;
   readonly parameters?: Partial<Parameters>;
+  readonly lacksRecovery?: () => boolean;
   /** Gives the log a folder for segments. */
   readonly volume?: MemoryVolume;
 }
@@ -469,6 +470,7 @@ export async function world(test: { teardown(done: () => unknown): void }, optio
     meter: metrics,
     publicKey: () => self.publicKey,
     signStatement,
+    ...(options.lacksRecovery && { lacksRecovery: options.lacksRecovery }),
     ...(options.mayRead && { mayRead: options.mayRead }),
     ...(options.detail && { detail: options.detail }),
     ...(options.now && { now: options.now }),
