@@ -16,8 +16,8 @@ import { defaultOptions } from '../transport/options.ts';
 
 /** Node's own files, the guard, the recorder, evidence, and the files of block bodies. */
 const FILES_RESERVED = 64;
-/** Two channels, two dials, and the handshakes that come in. */
-const FILES_PER_MEMBER = 4 + HANDSHAKES_PER_MEMBER_MAX;
+/** Two channels, two dials, the exchange of notices, and the handshakes that come in. */
+const FILES_PER_MEMBER = 5 + HANDSHAKES_PER_MEMBER_MAX;
 const SLOTS_MIN = 2;
 
 /** This many slots for clients and for HTTP come first, with those for handshakes and probes. */

@@ -209,11 +209,11 @@ t.test('connection slots follow the limit of open files', async (t) => {
   const limitsAt = (filesMax: number) => computeSocketLimits(config, 4, { warn: () => {} }, filesMax);
   const { filesWanted } = limitsAt(256);
   t.same([socketsAt(Number.POSITIVE_INFINITY), socketsAt(filesWanted), warnings], [16_704, 16_704, 0]);
-  t.same([socketsAt(256), warnings], [52, 1]);
-  t.same([socketsAt(8192), warnings], [7063, 2], 'all that the log and the members leave');
+  t.same([socketsAt(256), warnings], [48, 1]);
+  t.same([socketsAt(8192), warnings], [7059, 2], 'all that the log and the members leave');
   t.match(limitsAt(8192), {
-    transport: { unauthenticatedMax: 256, clientsMax: 2101, connectionsPerAddressMax: 1051 },
-    http: { probeConnectionsMax: 64, connectionsMax: 4642, requestsMax: 4642 },
+    transport: { unauthenticatedMax: 256, clientsMax: 2100, connectionsPerAddressMax: 1050 },
+    http: { probeConnectionsMax: 64, connectionsMax: 4639, requestsMax: 4639 },
   });
 });
 
