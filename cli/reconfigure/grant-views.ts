@@ -2,7 +2,8 @@
 // and whether a grant transaction is in the log.
 //
 // The answers carry no proof, and an issuer's key may not read blocks. So a command may see nothing, and one node may
-// lie. The callers therefore look at the lists of all nodes, and no answer ever stops a revocation.
+// lie. The callers therefore look at the lists of all nodes, and no answer ever stops a revocation. Each node counts
+// once, and no success rests on the faulty nodes alone while others answer.
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
@@ -11,7 +12,7 @@ import { fromBase64 } from '../../crypto/base64.ts';
 import { type Bytes, equalBytes, toHex } from '../../crypto/bytes.ts';
 import { readOwnToken } from '../../daemon/access/local-credentials.ts';
 import * as schemas from '../../daemon/http/schemas.ts';
-import { type Grant, type GrantChange, grantChangeIn } from '../../protocol/chain/grant.ts';
+import { type Grant, type GrantChange, grantChangeIn, NO_END } from '../../protocol/chain/grant.ts';
 import { CommandError } from '../shared/errors.ts';
 import { type Network, ownApiOf } from '../shared/network.ts';
 import type { NodeApi } from '../shared/node-api.ts';
@@ -27,10 +28,14 @@ export interface SignedGrant {
   readonly change: GrantChange;
 }
 
+export const isRevocation = ({ share }: Pick<Grant, 'share'>): boolean => share === 0;
+
 export interface GrantView {
-  /** The answers of the nodes that have reached the wanted height. If there are none, those of the other nodes. */
+  /** The answers of the nodes that have reached the wanted height. If those are too few, all answers. */
   readonly answers: readonly { readonly api: NodeApi; readonly lists: GrantLists }[];
-  /** True if a node has reached the wanted height. */
+  /** So many nodes must show a fact: enough to include an honest one, or else all that have answered. */
+  readonly nodesNeeded: number;
+  /** True if that many nodes have reached the wanted height. */
   readonly isCurrent: boolean;
 }
 
@@ -44,16 +49,20 @@ export async function findGrantApis({ config, endpoints, genesis }: Network): Pr
   return recovered.flatMap(({ api }) => api ?? []);
 }
 
-/** Returns the lists after the block at `height`, or later ones. Waits briefly for a node that is slow or behind. */
-export async function fetchGrantView(apis: readonly NodeApi[], height: number): Promise<GrantView> {
+/**
+ * Returns the lists after the block at `height`, or later ones. Waits briefly for a node that is slow or behind.
+ * @param oneHonest so many nodes include an honest one
+ */
+export async function fetchGrantView(apis: readonly NodeApi[], height: number, oneHonest = 1): Promise<GrantView> {
   for (const deadline = performance.now() + CATCH_UP_MS; ; await sleep(POLL_MS)) {
     const results = await Promise.all(apis.map(async (api) => ({ api, lists: await fetchLists(api) })));
     const answers = results.flatMap(({ api, lists }) => (typeof lists === 'string' ? [] : { api, lists }));
     const current = answers.filter(({ lists }) => lists.height >= height);
-    if (current.length > 0) return { answers: current, isCurrent: true };
+    const nodesNeeded = Math.max(1, Math.min(oneHonest, answers.length));
+    if (current.length >= nodesNeeded) return { answers: current, nodesNeeded, isCurrent: true };
 
     const mayImprove = results.some(({ lists }) => lists !== 'unavailable');
-    if (!mayImprove || performance.now() > deadline) return { answers, isCurrent: false };
+    if (!mayImprove || performance.now() > deadline) return { answers, nodesNeeded, isCurrent: false };
   }
 }
 
@@ -70,12 +79,30 @@ async function fetchLists(api: NodeApi): Promise<GrantLists | 'late' | 'unavaila
 }
 
 /** Returns this issuer's list as each node shows it. */
-export const listsOfIssuer = ({ answers }: GrantView, issuer: Bytes) =>
+export const listsOfIssuer = ({ answers }: Pick<GrantView, 'answers'>, issuer: Bytes) =>
   answers.flatMap(({ lists }) => lists.issuers.filter((list) => list.issuer === toHex(issuer)));
 
-/** Returns this issuer's grant of this client, once for each node that shows it. It may have ended. */
-export const findListedGrants = (view: GrantView, { issuer, client }: Pick<Grant, 'issuer' | 'client'>) =>
-  listsOfIssuer(view, issuer).flatMap(({ grants }) => grants.filter((grant) => grant.client === toHex(client)));
+/** Returns this issuer's grant of this client, as often as the nodes show it. It may have ended. */
+export const findListedGrants = (
+  view: Pick<GrantView, 'answers'>,
+  { issuer, client }: Pick<Grant, 'issuer' | 'client'>,
+) => listsOfIssuer(view, issuer).flatMap(({ grants }) => grants.filter((grant) => grant.client === toHex(client)));
+
+/** [GRANT-12] True if enough nodes show a grant of this issuer for this client. */
+export const isGrantConfirmed = ({ answers, nodesNeeded }: GrantView, grant: Pick<Grant, 'issuer' | 'client'>) =>
+  answers.filter((answer) => findListedGrants({ answers: [answer] }, grant).length > 0).length >= nodesNeeded;
+
+/** [GRANT-12] True if every node that has answered shows the entry that this transaction sets. */
+export function hasEffect(view: GrantView, change: Grant): boolean {
+  if (!view.isCurrent || listsOfIssuer(view, change.issuer).length === 0) return false;
+  if (isRevocation(change)) return findListedGrants(view, change).length === 0;
+
+  return view.answers.every((answer) =>
+    findListedGrants({ answers: [answer] }, change).some(
+      ({ share, end, name }) => share === change.share && (end ?? NO_END) === change.end && name === change.name,
+    ),
+  );
+}
 
 const blockSchema = z.object({ bundles: z.array(z.object({ transactions: z.array(z.string()) })) });
 

@@ -30,14 +30,13 @@ import { dropUnrecoveredEndpoints, fetchEpochsFromAll } from '../shared/replica-
 import { fetchGrants } from '../shared/replica-http.ts';
 import { integerParser, parseFutureTime } from '../shared/values.ts';
 import { surveyCurrentEpoch } from './control.ts';
-import { fetchGrantView, findGrantApis, type SignedGrant } from './grant-views.ts';
+import { fetchGrantView, findGrantApis, isRevocation, type SignedGrant } from './grant-views.ts';
 import { parseName } from './member.ts';
 import {
   type DropOptions,
   describeExpiry,
   describeGrant,
   fetchChainHead,
-  isRevocation,
   requireSoundGrants,
   submitGrants,
   TOKENS_STAY,

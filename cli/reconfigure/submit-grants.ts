@@ -6,7 +6,7 @@
 //
 //   the transaction                                   the result
 //   a grant without the present end or name           Nothing is submitted, unless an option asks for that.
-//   a revocation of a listed key                      Success.
+//   a revocation of a key that enough nodes list      Success.
 //   a revocation of another key, or without a list    It is submitted, since a node may hide the grant, and it fails.
 //   one that the replicas refuse                      Success only if it is in the log, and its effect still holds.
 //
@@ -16,6 +16,7 @@
 import { ClientError } from '../../client/errors.ts';
 import { equalBytes, toHex } from '../../crypto/bytes.ts';
 import type { SecretKey } from '../../keys/keypair.ts';
+import { quorumsOf } from '../../protocol/base/modes.ts';
 import { type Grant, type GrantChange, NO_END } from '../../protocol/chain/grant.ts';
 import type { EpochDocument } from '../../protocol/verify/verify.ts';
 import { withClient, withTimeout } from '../shared/clients.ts';
@@ -28,6 +29,9 @@ import {
   findInLog,
   findListedGrants,
   type GrantView,
+  hasEffect,
+  isGrantConfirmed,
+  isRevocation,
   listsOfIssuer,
   type SignedGrant,
 } from './grant-views.ts';
@@ -53,8 +57,6 @@ interface Submission extends DropOptions {
 
 export const TOKENS_STAY =
   'a revoked grant ends no token: a token of that key still reads, until its firm runs `synod node token revoke NAME`';
-
-export const isRevocation = ({ share }: Pick<Grant, 'share'>): boolean => share === 0;
 
 export const describeExpiry = (end: number, now = Date.now()): string =>
   end === NO_END ? 'no end' : `${end > now ? 'until' : 'ended'} ${new Date(end).toISOString()}`;
@@ -141,12 +143,13 @@ export async function submitGrants(grants: readonly SignedGrant[], submission: S
 
   // Each decided transaction also removes the issuer's ended grants, so look before the first one.
   const apis = await findGrantApis(network);
-  const before = await fetchGrantView(apis, head.height);
+  const { oneHonest } = quorumsOf(head.epoch);
+  const before = await fetchGrantView(apis, head.height, oneHonest);
   requireSoundGrants(changes, head.epoch, before, submission);
 
   const { last, refusals } = await submitInOrder(grants, submission);
   // The receipt may have come from a faster member than the nodes that show their lists.
-  const after = await fetchGrantView(before.isCurrent ? apis : [], last.height);
+  const after = await fetchGrantView(before.isCurrent ? apis : [], last.height, oneHonest);
 
   const mayBeRepeated = [...refusals.keys()].filter(({ change }) => hasEffect(after, change));
   const earlierHeights = await findInLog(after, mayBeRepeated, timeout);
@@ -162,26 +165,15 @@ export async function submitGrants(grants: readonly SignedGrant[], submission: S
   for (const [{ change }] of refused) printNotice(`refused: ${describeGrant(change)}`);
   const unlisted = grants
     .filter((grant) => isRevocation(grant.change) && !refusals.has(grant))
-    .filter(({ change }) => findListedGrants(before, change).length === 0)
-    .map(({ change }) => toHex(change.client));
+    .map(({ change }) => change)
+    .filter((change) => !isGrantConfirmed(before, change));
   if (unlisted.length > 0) throw unlistedError(unlisted, before);
   if (refused[0] !== undefined) throw refused[0][1];
 }
 
-/** True if every node that has answered shows the entry that this transaction sets. */
-function hasEffect(view: GrantView, change: GrantChange): boolean {
-  const listed = findListedGrants(view, change);
-  if (!view.isCurrent || listsOfIssuer(view, change.issuer).length === 0) return false;
-  if (isRevocation(change)) return listed.length === 0;
-
-  const matching = listed.filter(
-    ({ share, end, name }) => share === change.share && (end ?? NO_END) === change.end && name === change.name,
-  );
-  return matching.length === view.answers.length;
-}
-
-function unlistedError(clients: readonly string[], { isCurrent }: GrantView): CommandError {
-  if (isCurrent)
+function unlistedError(revocations: readonly GrantChange[], view: GrantView): CommandError {
+  const clients = revocations.map(({ client }) => toHex(client));
+  if (view.isCurrent && revocations.every((change) => findListedGrants(view, change).length === 0))
     return new CommandError({
       code: 'grant-unknown',
       sentence: `this issuer had no grant of ${clients.join(', ')}, so nothing was revoked there`,
@@ -189,7 +181,7 @@ function unlistedError(clients: readonly string[], { isCurrent }: GrantView): Co
     });
   return new CommandError({
     code: 'grant-unconfirmed',
-    sentence: `the revocation is decided, but no node has shown whether this issuer had granted ${clients.join(', ')}`,
+    sentence: `the revocation is decided, but too few nodes have shown that this issuer had granted ${clients.join(', ')}`,
     remedy: [
       "A wrong key would revoke nothing, so check `synod grant list` in a running node's folder.",
       'Next time, sign with --out, and run `synod grant submit` in such a folder.',

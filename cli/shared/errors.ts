@@ -136,7 +136,7 @@ export const commandErrors = {
   ],
   'grant-unconfirmed': [
     notProved,
-    "the revocation is decided, but no node has shown that the key had a grant; check `synod grant list` in a node's folder",
+    "the revocation is decided, but too few nodes have shown that the key had a grant; check `synod grant list` in a node's folder",
   ],
   'grant-ended': [usage, "the allowlist entry has already expired by the chain's time; give a later `--until`"],
   'grant-not-decided': [failure, 'the grant may still be ordered; check `synod grant list`'],
