@@ -120,7 +120,13 @@ export async function* readChain(
 
     verifier ??= openVerifier?.(epochs, header) ?? createChainVerifier(epochs, header, lookahead);
     const proven = verifier.feed(block);
-    if ('refused' in proven) return yield { ...proven, problem: `${proven.field} at block ${header.height}` };
+    if ('refused' in proven) {
+      // [REC-24] After the base of a recovery, the verifier expects the next epoch. A dropped block has a known one.
+      const endHeight = epochs.endBlockOf(header.epoch)?.height ?? header.height;
+      const isPastEnd = proven.refused === 'certificate-epoch' && header.height > endHeight;
+      const refused = isPastEnd ? 'certificate-span' : proven.refused;
+      return yield { ...proven, refused, problem: `${proven.field} at block ${header.height}` };
+    }
 
     height = header.height;
     // [PRF-1] Keys in force excuse a missing inclusion proof, but not a false one.

@@ -229,21 +229,21 @@ export async function verifyChainProof(chunks: Chunks, { genesis, epochs, expect
   };
 }
 
-/** [EVD-4] Returns the culprits and their offences, or reports that the file holds only harmless statements. */
+/** [EVD-4] Returns the culprits and their offences. Harmless statements alone prove nothing. */
 export function verifyEvidenceProof(bytes: Bytes, { genesis, epochs }: Verifier) {
   const evidence = readEvidenceFile(bytes, genesis, native, epochs);
   if ('refused' in evidence) throw invalidProofError(evidence.refused, evidence.problem);
 
   const { pieces, statements } = evidence;
+  if (pieces.length === 0) throw invalidProofError('evidence-none');
+
   const lines = pieces.map(({ proven: { culprit, conflict } }) => `  ${culprit.name} ${describeOffence(conflict)}`);
   const kinds = [...new Set(statements.map(({ signed }) => signed.message.kind))].join(', ');
   const beside = statements.length === 0 ? [] : [`beside it: ${statements.length} signed statements (${kinds})`];
 
   return {
     text: [
-      pieces.length === 0
-        ? `no evidence against anybody in it, of chain "${genesis.name}" ${toHex(genesis.chainId)}`
-        : `proved, of chain "${genesis.name}" ${toHex(genesis.chainId)}, each by signatures of one key:`,
+      `proved, of chain "${genesis.name}" ${toHex(genesis.chainId)}, each by signatures of one key:`,
       ...lines,
       ...beside,
     ].join('\n'),

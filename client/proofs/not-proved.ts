@@ -87,6 +87,11 @@ const EXPLANATIONS: readonly (readonly [reasons: RegExp, problem: string, remedy
   [/signature|-unknown$/, 'a signature is not valid for its signer and for what the file says'],
   [/^certificate-/, "the list of the members' signatures is not valid"],
   [/-unproven$/, 'the file shows another result than the members have signed'],
+  [
+    /^evidence-none$/,
+    'the file holds signed statements, but no evidence against anybody',
+    'To compare those statements with other files, give them all to `synod audit forks`.',
+  ],
   [/^evidence-/, 'the messages in the file prove no offence'],
   [/-malformed$/, 'a part of the file is malformed'],
 ];

@@ -324,10 +324,7 @@ t.test('EVD-5: chains that agree, evidence alone, and invalid files', async (t) 
   t.strictSame(named(both.json), ['node-2 two-commits']);
   const genesisArgs = ['--network', forger.path('genesis.json')];
   const alone = await synod(['verify', one, ...genesisArgs]);
-  t.match(alone, {
-    code: 0,
-    stdout: /^no evidence against anybody in it, .*\nbeside it: 1 signed statements \(commit\)\n$/,
-  });
+  t.match(alone, { code: 3, stdout: /^$/, stderr: /no evidence against anybody.*\[evidence-none\].*audit forks/s });
 
   const broken = Buffer.from(readFileSync(one));
   broken[broken.length - 1]! ^= 1;

@@ -120,6 +120,16 @@ t.test('[REC-50] with only the hash, every proof that lacks the recovery is refu
   }
 });
 
+t.test('[REC-24] a chain file with dropped blocks is refused like a dropped receipt', async (t) => {
+  const blocks = world.blocks.map(({ block, certificate }) => encodeChainBlockRecord({ ...block, certificate }));
+  const known = { epochs: [replacement.proof], recoveries: [replacement.hash] };
+  const refusal = { code: 'proof-invalid', details: { reason: 'certificate-span', remedy: 'Do not trust the file.' } };
+  for (const from of [0, 1]) {
+    const file = concat(CHAIN_TAG, world.genesis.chainId, ...blocks.slice(from));
+    await t.rejects(verifyProof(file, document, known), refusal, `from block ${from + 1}`);
+  }
+});
+
 t.test('[REC-50] the verifiers of single kinds refuse too', async (t) => {
   const known = { recoveries: [first.hash] };
   const recoveries = [toHex(first.hash)];
