@@ -102,5 +102,5 @@ async function saveConfigRequiringTokens(before: NodeConfig, allowHttp: boolean 
 
   const remedies = { allowHttp: 'Set `http.tls` in the config (docs/how-to/tls.md)' };
   if (await saveEditedConfig(before, document, { consent: { allowHttp }, remedies }))
-    printNotice(`${file} now requires tokens. Make a new backup, because an older one would restore the open config.`);
+    printNotice(`${file} now requires tokens. Make a new backup, so that it has this config.`);
 }

@@ -15,6 +15,9 @@
 // With `--new-key` the replica gets a key that has signed nothing, so it needs no quorum. The network must then learn
 // that key, by `synod change member rotate` or by a recovery.
 //
+// A backup cannot know whether the operator has closed the node since. So on a permissioned chain the restored node
+// requires tokens, unless `--leave-open` is given.
+//
 // A silent process may start again, so the command cannot tell that it has ended for good.
 //
 // Example: node-2 and node-3 of four members have both lost their disks. Step 3 refuses each of them, because only two
@@ -30,7 +33,7 @@ import { hasEverHadIssuers } from '../../daemon/access/access.ts';
 import { accessModeOf, listOpenFields } from '../../daemon/access/openness.ts';
 import { httpListenersOf, roles } from '../../daemon/access/roles.ts';
 import { TokenStore, tokenSetSchema } from '../../daemon/access/tokens.ts';
-import { dataPaths, fileBytesMax, hasApp, type NodeConfig, recoveriesFile } from '../../daemon/config.ts';
+import { dataPaths, hasApp, type NodeConfig, type NodeConfigDocument, recoveriesFile } from '../../daemon/config.ts';
 import { driverNameOf } from '../../daemon/process/project-files.ts';
 import { HighWaterMarks, isCertified, readCertifiedState } from '../../hosting/execution/certified.ts';
 import { pendingSnapshotFolder, readSavedState } from '../../hosting/execution/saved-state.ts';
@@ -43,9 +46,10 @@ import { createMarkerFile } from '../../storage/segments/catalog.ts';
 import { segmentFolderOf } from '../../storage/segments/folder.ts';
 import { fileNameOf } from '../../storage/segments/names.ts';
 import { isOwnAddress } from '../shared/addresses.ts';
+import { allowHttpConfigOption, leaveOpenOption, readConfigDocument } from '../shared/config-edits.ts';
 import { guardConfig } from '../shared/config-guard.ts';
 import { CommandError } from '../shared/errors.ts';
-import { parseJsonText, readBoundedFile, readTextFile, tryReadJsonFile } from '../shared/input-files.ts';
+import { readBoundedFile, tryReadJsonFile } from '../shared/input-files.ts';
 import { inspectKeyFile, writeKeyFile } from '../shared/key-files.ts';
 import { readNodeConfig } from '../shared/network.ts';
 import { CONFIG_FILE, createSignState, DATA_DIRECTORY, requireEmptyDirectory } from '../shared/network-files.ts';
@@ -57,7 +61,7 @@ import { requirePassphrase } from '../shared/passphrase.ts';
 import { findQuorumLossError, loadNodeEpochs } from '../shared/quorum-check.ts';
 import { suggestStartCommand } from '../shared/systemd-advice.ts';
 import { parseHash } from '../shared/values.ts';
-import { describeOpenFields } from './anonymous-access.ts';
+import { describeOpenFields, requireTokens } from './anonymous-access.ts';
 import {
   appArgumentOption,
   appOption,
@@ -142,6 +146,8 @@ const define = () =>
     )
     .addOption(appArgumentOption())
     .option('--app-socket <path>', 'write this socket of `synod app serve` into the restored config')
+    .addOption(leaveOpenOption())
+    .addOption(allowHttpConfigOption())
     .option(
       '--force',
       'skip the safety checks: restore even if the original node still answers, if a file of the backup has ' +
@@ -161,6 +167,7 @@ With every protocol except pbft, give --new-key: a replica that has lost its sig
 The backup is only read, so it may be on a read-only medium. Files that synod never writes are reported, and left out.
 If the backup has lost blocks, the command restores all others, and exits with 9.
 The backup's tokens stay unconfirmed until \`synod node token import\`.
+On a permissioned chain, a node that served callers without a token does so again only with --leave-open.
 
 Examples:
   $ synod restore backup/node-3 --to net/node-3
@@ -198,7 +205,7 @@ interface HistorySource {
  * [REC-7] [REC-11] Validates the backup, checks that the other members keep a quorum, and writes the node's directory.
  */
 async function restoreNode(backup: string, options: Options): Promise<void> {
-  const { to, passphraseFile: given, newKey, history, recovery, force } = options;
+  const { to, passphraseFile: given, newKey, history, recovery, force, leaveOpen, allowHttp } = options;
   const application = parseAppFlags(options);
   const directory = resolve(to);
   await requireEmptyDirectory(directory);
@@ -266,8 +273,11 @@ async function restoreNode(backup: string, options: Options): Promise<void> {
 
     const key = secret === null ? config.key : join(from, NEW_KEY_FILE);
     const document = buildRestoredConfig(from, { ...config, key, passphraseFile });
+    if (!leaveOpen && hasEverHadIssuers(epochs) && listOpenFields(config).length > 0) requireTokens(document);
     const file = join(draft, CONFIG_FILE);
-    await guardConfig(file, document, { epochs: epochs.documents, before: config }).write(file, PRIVATE);
+    const remedies = { allowHttp: 'Give --leave-open to serve callers without a token, as the backup did' };
+    const check = { epochs: epochs.documents, before: config, consent: { allowHttp }, remedies };
+    await guardConfig(file, document, check).write(file, PRIVATE);
     if (secret !== null) {
       await writeKeyFile(join(draft, NEW_KEY_FILE), secret, passphrase);
       await createSignState(join(draft, `${NEW_KEY_FILE}.sign-state`), secret, genesis);
@@ -300,13 +310,18 @@ async function printPreparations(files: NodeFiles, to: string): Promise<void> {
       `first: change ${remote.host} in ${file}, which is not an address of this host, and see \`synod change member address\``,
     );
 
-  for (const path of Object.values(readNodeConfig(file).http?.tls ?? {}))
+  const restored = readNodeConfig(file);
+  for (const path of Object.values(restored.http?.tls ?? {}))
     if (!existsSync(path)) await writeLine(`first: provide ${path}, because a backup has no file of \`http.tls\``);
   const isPermissioned = hasEverHadIssuers(loadNodeEpochs(files));
   const openFields = isPermissioned ? listOpenFields(config) : [];
   if (openFields.length > 0)
-    await writeLine(`warning: as at the time of the backup, ${describeOpenFields(openFields)}`);
-  await writeLine(describeTokens(config, to, isPermissioned));
+    await writeLine(
+      listOpenFields(restored).length > 0
+        ? `warning: as at the time of the backup, ${describeOpenFields(openFields)}`
+        : `warning: the node now requires tokens; to open ${openFields.join(', ')} as in the backup, empty ${to}, and restore with --leave-open before any start`,
+    );
+  await writeLine(describeTokens(restored, to, isPermissioned));
   if (statSync(file).uid === 0) await writeLine(`first: change the owner of ${to}, unless root is to run the replica`);
 }
 
@@ -504,8 +519,7 @@ function describeLoss(data: string, config: NodeConfig, lost: readonly Gap[]): s
 function buildRestoredConfig(
   from: string,
   { file, genesis, key, nextKey, dataDir, passphraseFile, app, appOptions, appSocket }: NodeConfig,
-): object {
-  const document: unknown = parseJsonText(readTextFile(file, fileBytesMax), file);
+): NodeConfigDocument {
   const relativeToBackup = (path: string | null) => (path === null ? undefined : relative(from, path));
   const own = {
     genesis: relativeToBackup(genesis),
@@ -516,6 +530,6 @@ function buildRestoredConfig(
   const isOwn = passphraseFile !== null && isInsideDirectory(from, passphraseFile);
   const passphrase = { passphraseFile: isOwn ? relativeToBackup(passphraseFile) : (passphraseFile ?? undefined) };
   const application = { app: driverNameOf(app) ?? app, appOptions, appSocket };
-  // The config schema has checked that this is an object. Undefined fields are omitted.
-  return { ...(document as object), ...own, ...passphrase, ...application };
+  // Undefined fields are omitted.
+  return { ...readConfigDocument(file), ...own, ...passphrase, ...application } as NodeConfigDocument;
 }

@@ -11,7 +11,7 @@
 //
 // The founders were asked for `--open` only if a member's address is beyond loopback (genesis/open-option.ts).
 // The exposures of the earlier config stay allowed, because a pod repeats its options at each start, and because a
-// backup and a restore only copy a config.
+// backup only copies a config. A restore closes its copy first (node/restore.ts).
 //
 // Example: a chain without issuers has only loopback addresses. `synod observe --close --listen 0.0.0.0:7000` closes the
 // HTTP API, but anybody could still write through the port 7000. So that command needs `--open`.

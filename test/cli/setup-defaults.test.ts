@@ -11,7 +11,7 @@ import { inspectKeyFile, resolvePublicKey } from '../../cli/shared/key-files.ts'
 import { findFreePortRange } from '../../cli/shared/ports.ts';
 import { toHex } from '../../crypto/bytes.ts';
 import { native } from '../../crypto/native.ts';
-import { accessModeOf } from '../../daemon/access/openness.ts';
+import { accessModeOf, listOpenFields } from '../../daemon/access/openness.ts';
 import { loadConfig, loadGenesis } from '../../daemon/config.ts';
 import { loadKeyPair } from '../../daemon/http/key-pair.ts';
 import { SecretKey } from '../../keys/keypair.ts';
@@ -57,6 +57,21 @@ t.test('a new observer gives no more access than its chain', async (t) => {
     t.equal(accessModeOf(configOf('shared'), role, true), 'open');
   }
   t.match(await run('observe net/genesis.json early --init --http 0.0.0.0:8100'), { code: 2, stderr: /access-open/ });
+});
+
+t.test('[REC-7] a restore opens a permissioned chain only with --leave-open', async (t) => {
+  await run('observe closed/genesis.json public --init --unencrypted --leave-open --http 0.0.0.0:8100');
+  for (const name of ['shared', 'public']) await run(`backup ${name} --out ${name}.backup --without-log`);
+  const restore = (name: string, line: string) => run(`restore ${name}.backup --force --to ${line}`);
+
+  t.match(await restore('shared', 'shut'), { code: 0, stdout: /now requires tokens.*--leave-open/ });
+  t.same(listOpenFields(configOf('shut')), []);
+  t.match(await restore('shared', 'ajar --leave-open'), { code: 0, stdout: /warning: .*without a token/ });
+  t.same(listOpenFields(configOf('ajar')), listOpenFields(configOf('shared')));
+
+  t.match(await restore('public', 'plain'), plainTokens);
+  t.match(await restore('public', 'plain --allow-http'), { code: 0 });
+  t.same(listOpenFields(configOf('plain')), []);
 });
 
 t.test('a passphrase in the environment encrypts the key of a new observer, which then starts', async (t) => {

@@ -72,7 +72,7 @@ t.test('AUTH-14, WHY-27: from the lesson to tokens and TLS', { timeout: 0 }, asy
   await net.kill(['own']);
   t.match(await run('why --network net/own'), { code: 1, stdout: /^observer-.* does not run \[observer-down\]/ });
   rmSync(join(net.dir, 'net/own'), { recursive: true });
-  t.match(await ok('restore saved --to net/own'), /warning: .*without a token/);
+  t.match(await ok('restore saved --to net/own --leave-open'), /warning: .*without a token/);
   const restored = observe();
   await succeeds(`${plain}/readyz`);
 

@@ -278,7 +278,7 @@ t.test('an EVM network in production', needs('geth'), async (t) => {
   t.match(stdout, /'s certified state.* would restore/, 'DRV-7');
   await net.crash('node-2');
   for (const folder of ['net/node-2', 'node-2.state']) rmSync(net.path(folder), { recursive: true, maxRetries: 20 });
-  await net.ok('restore', 'old', '--to', 'net/node-2');
+  await net.ok('restore', 'old', '--to', 'net/node-2', '--leave-open');
   net.up('node-2');
   t.match(
     await net.send(alice.sign({ nonce: 5, to: PAYEE }), 'node-2'),
