@@ -126,6 +126,7 @@ t.test('files are read as people save them', options, async (t) => {
     await run(`${production} send coins`, { input: savedForms(signed.stdout)[form]! });
     const copy = start(`${production} run coins-north`);
     await copy.printed(`paid bob ${form} alice 1`);
+    t.match(await run(`${production} check coins-north`), { code: 3, stdout: 'has not reported' });
     await copy.end();
 
     const node = await standIn(t, refuse);

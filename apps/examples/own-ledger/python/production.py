@@ -3,7 +3,7 @@
     production.py send LEDGER        submits the lines of standard input in batches, and prints their positions
     production.py key LEDGER-COPY    writes a copy's key, and prints its line for copies.txt
     production.py run LEDGER-COPY    applies the log to data/LEDGER-COPY.db
-    production.py check LEDGER-COPY  says which copies agree with this one; the exit code is 1 if any differs
+    production.py check LEDGER-COPY  compares the copies; the exit code is 1 if any differs, and 3 if it cannot tell
 
 The file LEDGER.token has a line "URL TOKEN" for each node. SSL_CERT_FILE can name a private CA.
 """
@@ -152,20 +152,26 @@ def run(copy):
 
 
 def check(copy):
-    """Prints how each copy's newest report compares with this copy's hash. Returns True if none differs."""
+    """Prints how each copy's newest report compares with this copy's hash. Returns the exit code."""
     db = sqlite3.connect(f'file:data/{copy}.db?mode=ro', uri=True)
     query = 'SELECT copy, count, reports.hash = hashes.hash FROM reports LEFT JOIN hashes USING (count)'
     reports = {other: (count, agrees) for other, count, agrees in db.execute(query)}
 
-    all_agree = True
-    for other in read_copies(ledger_of(copy)):
+    copies = read_copies(ledger_of(copy))
+    if copy not in copies:
+        raise BadInput(f'copies.txt: add the line of {copy}')
+
+    exit_code = 0
+    for other in copies:
         if other not in reports:
             print(other, 'has not reported')
+            exit_code = exit_code or 3
             continue
         count, agrees = reports[other]
         print(other, 'agrees' if agrees else 'DIFFERS', 'after', count, 'transactions')
-        all_agree = all_agree and agrees
-    return all_agree
+        if not agrees:
+            exit_code = 1
+    return exit_code
 
 
 def create_key(copy):
@@ -185,6 +191,6 @@ with exit_on_bad_input():
         case ['run', copy] if ledger_of(copy):
             run(copy)
         case ['check', copy] if ledger_of(copy):
-            sys.exit(0 if check(copy) else 1)
+            sys.exit(check(copy))
         case _:
             sys.exit(__doc__)
