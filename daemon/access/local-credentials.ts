@@ -15,6 +15,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { hexSchema, hexToBytes, tryParseJsonAs } from '../../client/json.ts';
@@ -80,18 +81,22 @@ export async function createLocalCredentials(
   const content = { ...reader, app, appOptions: config.appOptions, appSocket };
   const save = (token: string): Promise<void> => {
     const text = JSON.stringify({ ...content, token: token.slice(OWN_TOKEN_PREFIX.length) });
-    return writeFileAtomically(readerFilePath(config), Buffer.from(text)).catch((error) =>
-      logger.warn(
-        { error: errorMessageOf(error) },
-        'until a restart, commands may need a token, and no backup gets the state',
-      ),
-    );
+    return writeFileAtomically(readerFilePath(config), Buffer.from(text));
   };
-  await save(generateOwnToken());
+  const warn = (error: unknown) =>
+    logger.warn(
+      { error: errorMessageOf(error) },
+      'until a restart, commands may need a token, and no backup gets the state',
+    );
+  await save(generateOwnToken()).catch((error) => {
+    warn(error);
+    // This start outdates the earlier file. Without that file, commands read with the replica key.
+    return rm(readerFilePath(config), { force: true }).catch(() => {});
+  });
 
   const ownToken = generateOwnToken();
   const clients = { ...config.clients, [OWN_READER]: toHex(publicKey) };
-  return { ...config, clients, ownToken, saveOwnToken: () => save(ownToken) };
+  return { ...config, clients, ownToken, saveOwnToken: () => save(ownToken).catch(warn) };
 }
 
 function readReaderFile(config: NodeConfig) {

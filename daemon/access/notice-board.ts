@@ -13,14 +13,21 @@ import { NOTICES_MAX } from '../../protocol/wire/limits.ts';
 import { listFolderContent, makeDirectory, writeFileAtomically } from '../../storage/files.ts';
 import { readStoredFileSync } from '../../storage/stored-file.ts';
 
-/** The order in which notices are kept, saved and passed on. A stranger's notice is not accepted. */
+/** The order in which notices are kept and passed on. A stranger's notice is not accepted. */
 export const RANK = { holder: 0, member: 1, reader: 2, stranger: 3 } as const;
 export type Rank = (typeof RANK)[keyof typeof RANK];
 
 /** The node's own keys are not on the board, but count towards the limit of the wire. */
 const BOARD_MAX = NOTICES_MAX - 2;
-/** So many notices are saved at once. Peers that sign new ones all the time must not keep the disk busy. */
-const SAVES_MAX = 8;
+/** Peers that sign new notices all the time must not keep the disk busy. After a burst, one is saved each second. */
+const SAVES_BURST = 32;
+const SAVE_MS = 1_000;
+/** The search for the worst notice ranks the whole board, so its result is kept for this long. */
+const WORST_MS = 1_000;
+
+/** The fingerprint decides a tie. Otherwise two nodes would send each other a liar's two notices for ever. */
+const isNewer = (one: Notice, other: Notice): boolean =>
+  one.serial === other.serial ? one.fingerprint > other.fingerprint : one.serial > other.serial;
 
 export const noticeFolderOf = (dataDir: string): string => join(dataDir, 'notices');
 
@@ -46,8 +53,11 @@ export class NoticeBoard {
   readonly #notices = new Map<string, Notice>();
   /** The keys whose node has gone back to a release without notices. Each has the empty file `KEY.rolled-back`. */
   readonly #rolledBack = new Set<string>();
-  /** The keys whose files are out of date. */
+  /** The keys whose files are out of date, in the order of their changes. */
   readonly #unsaved = new Set<string>();
+  /** The time until which the saves so far have used up their rate. */
+  #savesPaidAt = Number.NEGATIVE_INFINITY;
+  #worst = { key: '', foundAt: Number.NEGATIVE_INFINITY };
 
   constructor(dataDir: string, chainId: Hash, rankOf: (notice: Notice) => Rank) {
     this.#dataDir = dataDir;
@@ -97,22 +107,26 @@ export class NoticeBoard {
   /** Keeps the notice if it is the newest of its key, and if that key has or gets a place. */
   offer(notice: Notice): 'added' | 'ignored' | 'forged' {
     const known = this.#notices.get(notice.key);
-    if (known !== undefined && known.serial >= notice.serial) return 'ignored';
+    if (known !== undefined && !isNewer(notice, known)) return 'ignored';
 
     const rank = this.#rankOf(notice);
-    if (known === undefined && rank === RANK.stranger) return 'ignored';
+    const displaced = known === undefined && this.isFull ? this.#findWorst() : undefined;
+    const rankToBeat = displaced === undefined ? RANK.stranger : this.#rankOf(displaced);
+    if (known === undefined && rank >= rankToBeat) return 'ignored';
     if (!isNoticeSigned(notice, this.#chainId)) return 'forged';
 
-    if (known === undefined && this.isFull) {
-      const worst = rank === RANK.reader ? undefined : this.listByRank().at(-1);
-      if (worst === undefined || this.#rankOf(worst) <= rank) return 'ignored';
-      this.remove(worst.key);
-    }
-
+    if (displaced !== undefined) this.remove(displaced.key);
     this.#notices.set(notice.key, notice);
     this.#rolledBack.delete(notice.key);
     this.#unsaved.add(notice.key);
     return 'added';
+  }
+
+  #findWorst(): Notice {
+    const now = performance.now();
+    if (!this.#notices.has(this.#worst.key) || now - this.#worst.foundAt >= WORST_MS)
+      this.#worst = { key: this.listByRank().at(-1)!.key, foundAt: now }; // the board is full
+    return this.#notices.get(this.#worst.key)!;
   }
 
   remove(key: string): void {
@@ -129,11 +143,27 @@ export class NoticeBoard {
       .map(({ notice }) => notice);
   }
 
-  /** Writes some of the changes. Calls must not overlap. */
-  async saveSome(): Promise<void> {
-    const removed = [...this.#unsaved].filter((key) => !this.#notices.has(key));
-    const changed = this.listByRank(({ key }) => this.#unsaved.has(key)).map(({ key }) => key);
-    for (const key of [...removed, ...changed.slice(0, SAVES_MAX)]) await this.#save(key);
+  /** Writes the removals and the urgent notices, and other changes as the rate allows. Calls must not overlap. */
+  async saveSome(isUrgent: (notice: Notice) => boolean): Promise<void> {
+    const keys = [...this.#unsaved];
+    const removed = keys.filter((key) => !this.#notices.has(key));
+    const changed = keys.flatMap((key) => this.#notices.get(key) ?? []);
+    const others = changed.filter((notice) => !isUrgent(notice) && this.#paySave());
+    for (const key of [...removed, ...[...changed.filter(isUrgent), ...others].map(({ key }) => key)])
+      await this.#save(key);
+  }
+
+  /** Lets the next `saveSome` write a whole burst. */
+  allowBurst(): void {
+    this.#savesPaidAt = Number.NEGATIVE_INFINITY;
+  }
+
+  /** Returns false if the rate allows no further save now. */
+  #paySave(): boolean {
+    const now = performance.now();
+    const paidAt = Math.max(this.#savesPaidAt, now - SAVES_BURST * SAVE_MS) + SAVE_MS;
+    if (paidAt <= now) this.#savesPaidAt = paidAt;
+    return paidAt <= now;
   }
 
   async #save(key: string): Promise<void> {
@@ -146,7 +176,10 @@ export class NoticeBoard {
     await makeDirectory(folder);
     await writeOrRemove(this.#rollbackMarkOf(key), isRolledBack ? new Uint8Array() : undefined);
     await writeOrRemove(join(folder, key), notice?.bytes);
-    if (this.#notices.get(key) === notice && this.isRolledBack(key) === isRolledBack) this.#unsaved.delete(key);
+
+    // A key that has changed meanwhile goes to the end of the line.
+    this.#unsaved.delete(key);
+    if (this.#notices.get(key) !== notice || this.isRolledBack(key) !== isRolledBack) this.#unsaved.add(key);
   }
 
   #rollbackMarkOf(key: string): string {

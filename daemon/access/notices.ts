@@ -95,6 +95,8 @@ export class Notices {
   readonly #heard = new Set<string>();
   /** True if the node is new, restored or upgraded, and so cannot know who shares its tokens. */
   readonly #wasBlank: boolean;
+  /** The ids of the records whose exporter had not yet mentioned them at the start. */
+  #imported: readonly string[] = [];
 
   readonly #timers: NodeJS.Timeout[] = [];
   #ticking: Promise<void> | null = null;
@@ -107,7 +109,8 @@ export class Notices {
     this.#holders = new TokenHolders(dataDir);
     this.#board = new NoticeBoard(dataDir, parts.epochs.last.chainId, (notice) => this.#rankOf(notice));
 
-    for (const step of [() => this.#board.load(), () => this.#maybeReadTokens()])
+    const readImports = () => (this.#imported = this.#holders.listImports().map(({ id }) => id));
+    for (const step of [() => this.#board.load(), () => this.#maybeReadTokens(), readImports])
       try {
         step();
       } catch (error) {
@@ -129,7 +132,13 @@ export class Notices {
   }
 
   async close(): Promise<void> {
-    for (const timer of this.#timers.splice(0)) clearTimeout(timer);
+    const timers = this.#timers.splice(0);
+    for (const timer of timers) clearTimeout(timer);
+    await this.#ticking;
+    if (timers.length === 0 || !this.#board.hasUnsaved) return;
+
+    this.#board.allowBurst();
+    this.#tick();
     await this.#ticking;
   }
 
@@ -204,7 +213,7 @@ export class Notices {
       if (this.#isKeyReplaced(notice)) return true;
 
       const result = this.#board.offer(notice);
-      if (result === 'added') this.#appliedIn = null;
+      if (result === 'added' && this.#isOfHolder(notice)) this.#appliedIn = null;
       return result !== 'forged';
     });
   }
@@ -247,9 +256,13 @@ export class Notices {
   }
 
   #rankOf(notice: Notice): Rank {
-    if (this.#claimsOf(notice).size > 0) return RANK.holder;
+    if (this.#isOfHolder(notice)) return RANK.holder;
     if (this.#isMember(notice)) return RANK.member;
     return this.#parts.isKnownReader(hexToBytes(notice.key)) ? RANK.reader : RANK.stranger;
+  }
+
+  #isOfHolder(notice: Notice): boolean {
+    return this.#claimsOf(notice).size > 0;
   }
 
   #isMember({ key }: Notice): boolean {
@@ -332,14 +345,14 @@ export class Notices {
   /** [AUTH-27] Also marks the shared records, and removes the mark of each exporter whose notice is now saved. */
   async #saveNotices(): Promise<void> {
     if (this.#isSaved && !this.#board.hasUnsaved) return;
-    await this.#board.saveSome();
+    await this.#board.saveSome((notice) => this.#isOfHolder(notice));
 
     for (const [id, name] of [...this.#unmarked]) {
       await this.#holders.markShared(id, name);
       this.#unmarked.delete(id);
     }
 
-    const holders = this.#board.all.filter((each) => this.#board.isSaved(each) && this.#claimsOf(each).size > 0);
+    const holders = this.#board.all.filter((each) => this.#board.isSaved(each) && this.#isOfHolder(each));
     for (const { id, host } of holders.length > 0 ? this.#holders.listImports() : []) {
       const isExporter = (each: Notice) => (host === UNNAMED_EXPORTER ? this.#isMember(each) : each.name === host);
       if (holders.some((each) => isExporter(each) && this.#claimsOf(each).has(id)))
@@ -364,7 +377,7 @@ export class Notices {
     const ids = [...this.#tokens.keys(), ...this.#revoked];
     this.#idsByLabel = new Map(ids.map((id) => [labels.get(id) ?? labelOf(id), id]));
 
-    this.#opened = new WeakMap();
+    if (labels.size !== this.#idsByLabel.size || ids.some((id) => !labels.has(id))) this.#opened = new WeakMap();
     this.#stamp = unreadable.length === 0 ? stamp : null;
     this.#appliedIn = null;
   }
@@ -410,6 +423,7 @@ export class Notices {
   /** True if a node that may have ended this token has not been heard since the start. */
   #isAwaited(id: string): boolean {
     if (this.#wasBlank) return this.#firstRound !== null;
+    if (this.#firstRound !== null && this.#imported.includes(id)) return true;
     const holders = this.#board.all.filter((notice) => this.#claimsOf(notice).has(id));
     // A node with two keys dials with only one.
     const heard = holders.filter(({ key }) => this.#heard.has(key)).map(({ name }) => name);

@@ -29,6 +29,8 @@ export const REVOCATION: Claim = { created: NO_END, end: 0 };
 
 const LABEL_BYTES = 16;
 const SEAL_AT = 32;
+/** Labels are public, so a liar can fill a notice with claims that each cost a check. Damage spoils only a few. */
+const WRONG_SEALS_MAX = 8;
 
 const authenticate = (id: string, text: string): Buffer =>
   createHmac('sha256', id).update(text).digest().subarray(0, LABEL_BYTES);
@@ -49,7 +51,8 @@ export function sealClaim(id: string, nodeKey: string, claim: Claim): Bytes {
 /** Returns a notice's genuine claims about these records, by id. `ids` has the ids by their labels. */
 export function openClaims({ key, claims }: Notice, ids: ReadonlyMap<string, string>): Map<string, Claim[]> {
   const opened = new Map<string, Claim[]>();
-  for (let at = 0; at < claims.length; at += CLAIM_BYTES) {
+  let wrongSeals = 0;
+  for (let at = 0; at < claims.length && ids.size > 0 && wrongSeals < WRONG_SEALS_MAX; at += CLAIM_BYTES) {
     const sealed = Buffer.from(claims.buffer, claims.byteOffset + at, CLAIM_BYTES);
     const id = ids.get(sealed.toString('hex', 0, LABEL_BYTES));
     if (id === undefined) continue;
@@ -58,6 +61,7 @@ export function openClaims({ key, claims }: Notice, ids: ReadonlyMap<string, str
     const claim = { created: readTime(0), end: readTime(8) };
     if (timingSafeEqual(sealOf(id, key, claim), sealed.subarray(SEAL_AT)))
       opened.set(id, [...(opened.get(id) ?? []), claim]);
+    else wrongSeals += 1;
   }
   return opened;
 }

@@ -102,3 +102,11 @@ t.test('create prints a URL that the certificate covers, and that the node answe
     t.equal(stderr.includes('Programs may refuse'), printed === null);
   }
 });
+
+t.test('create refuses a token whose roles are all off', async (t) => {
+  const config = net.config('node-3');
+  const http = { ...config.http, roles: { submit: { access: 'off' } } };
+  writeFileSync(at('net/node-3/config.json'), JSON.stringify({ ...config, http }));
+  t.match(await run('node token create idle net/node-3 --role submit'), { code: 2, stderr: /serves none of these/ });
+  t.match(await run('node token create idle net/node-3 --role submit,read'), { code: 0 });
+});
