@@ -123,11 +123,13 @@ function breaksOfItem(item: unknown, list: readonly unknown[], place: Place): Pl
   const ownPlace = isNamed ? [...place, name] : place;
   const candidates = list.filter(isObject).filter((other) => !isNamed || Reflect.get(other, 'name') === name);
 
+  // A field that has gone from many places is one change.
+  const countChanges = (breaks: readonly Place[]) => new Set(breaks.map((each) => each.at(-1))).size;
   let fewest: Place[] | undefined;
   for (const other of candidates) {
     const breaks = breaksOf(item, other, ownPlace);
     if (breaks.length === 0) return [];
-    if (fewest === undefined || breaks.length < fewest.length) fewest = breaks;
+    if (fewest === undefined || countChanges(breaks) < countChanges(fewest)) fewest = breaks;
   }
   return fewest ?? [ownPlace];
 }

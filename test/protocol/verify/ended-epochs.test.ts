@@ -644,13 +644,16 @@ t.test('[EPO-30] a new observer asks everybody for the epochs first, and keeps n
   await t.rejects(run('late', [0, 1, 2, 3], 'member'), { code: 'history-fork' }, 'then it does, and says so');
 
   const stopping = new AbortController();
-  const silent = createServer(() => stopping.abort()).listen(0, '127.0.0.1');
+  const silent = createServer().listen(0, '127.0.0.1');
   await once(silent, 'listening');
   t.teardown(() => silent.close());
   const peers = new Map([...'abcd'].map((name) => [name, `ws://127.0.0.1:${(silent.address() as AddressInfo).port}`]));
+  // The exchange of notices dials all members at once, and the question for the epochs dials one after the other.
+  const firstDials = peers.size + 1;
   let connections = 0;
   silent.on('connection', (socket) => {
     connections += 1;
+    if (connections === firstDials) stopping.abort();
     t.teardown(() => socket.destroy());
   });
   await runObserver({
@@ -660,7 +663,7 @@ t.test('[EPO-30] a new observer asks everybody for the epochs first, and keeps n
     logger,
     signal: stopping.signal,
   });
-  t.equal(connections, 1, 'an observer that is stopped while it waits for a node dials no other');
+  t.equal(connections, firstDials, 'an observer that is stopped while it waits for a node dials no other');
 });
 
 async function synod(...args: readonly string[]) {
