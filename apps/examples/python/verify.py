@@ -307,21 +307,19 @@ class Chain:
 
     def verify(self, data):
         """Returns what a file's bytes prove, or raises NotProved. Check that the result is about what you expect."""
-        facts = self.facts(data)
-        need(not self.missing, "an accepted recovery may have dropped this; give a recovered node's epochs with --epochs")
-        return facts
-
-    def facts(self, data):
         try:
             if data.startswith(tag('epochs')):
-                return self.add_epochs_file(data)
-            file = parse(data.decode('utf-16' if data[:2] in (b'\xff\xfe', b'\xfe\xff') else 'utf-8-sig').encode())
-            need(file.get('kind') in FORMS, 'the file names no kind that this verifier knows')
-            need_form(file, FORMS[file['kind']])
-            checks = dict(receipt=self.receipt, block=self.block, submission=self.submission)
-            return checks.get(file['kind'], self.certified)(file)
+                facts = self.add_epochs_file(data)
+            else:
+                file = parse(data.decode('utf-16' if data[:2] in (b'\xff\xfe', b'\xfe\xff') else 'utf-8-sig').encode())
+                need(file.get('kind') in FORMS, 'the file names no kind that this verifier knows')
+                need_form(file, FORMS[file['kind']])
+                checks = dict(receipt=self.receipt, block=self.block, submission=self.submission)
+                facts = checks.get(file['kind'], self.certified)(file)
         except MALFORMED as error:
             raise NotProved(f'malformed: {error!r}') from error
+        need(not self.missing, "an accepted recovery may have dropped this; give a recovered node's epochs as --epochs")
+        return facts
 
 def decision(epoch):
     return COMMIT if epoch.is_byzantine else DECIDED
