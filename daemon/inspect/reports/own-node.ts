@@ -49,7 +49,8 @@ export function assessHealthAtNode(given: HealthAssessment, node: OwnNode): Heal
   const { blocking, others } = orderCauses(network, checks, node, facts);
   const atNode = { name, checks, failingMs: health.failingMs, activity: health.activity, isAtFault: false };
 
-  if (network.isOutage && network.code !== 'unknown') {
+  // [REC-54] The outage may be that of a history which the missing recovery has ended, so that cause comes first.
+  if (network.isOutage && network.code !== 'unknown' && !report?.missingRecovery) {
     const causes = [...network.causes, ...[...blocking, ...others].filter((each) => !network.causes.includes(each))];
     return { ...network, causes, node: { ...atNode, code: network.code } };
   }
