@@ -741,7 +741,10 @@ t.test('a change that was not applied is not reported as applied', async (t) => 
   // An epoch later.
   world.end(setting(7, abc));
   t.match((await submit(ours, over)).stderr, /another change ended epoch 0, .*\n.* for epoch 2, /);
-  t.match(await submit(theirs, over), { code: 0, stdout: 'epoch 1 began at height 3: a, b, c, d\n' });
+  t.match(await submit(theirs, over), {
+    code: 1,
+    stderr: /"window is 5" no longer holds in epoch 2 \[control-undone]/,
+  });
 
   // An end without a proof does not count: the change may still be decided.
   const [link] = world.links;
