@@ -46,7 +46,7 @@ export interface ConfigCheck {
   readonly consent?: Consent;
   /** The config that is edited or copied. */
   readonly before?: NodeConfig;
-  /** What avoids an exposure in this command, as the start of a sentence. */
+  /** The way to avoid each exposure in this command, as the start of a sentence. */
   readonly remedies?: Partial<Record<keyof Consent, string>>;
 }
 
